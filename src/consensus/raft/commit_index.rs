@@ -55,6 +55,7 @@ impl Raft {
     pub(super) fn schedule_commit_notices(&mut self, now: Instant) {
         let is_busy = self.log.last_index() > self.commit_index;
         let Raft { role: RoleState::Leader(leader), adaptive, .. } = self else { return };
+        // The next entries carry the commit index anyway, if they follow soon enough.
         let due = if is_busy { now + INTERVAL } else { now.max(leader.last_commit + INTERVAL) };
         leader.last_commit = now;
         let since = leader.since;
@@ -100,10 +101,18 @@ impl Raft {
 
     /// Records that all entries up to `index` are committed, and commits those that this log is
     /// known to share with the leader's. The logs are identical at least up to `matched`.
+    ///
+    /// "If leaderCommit > commitIndex, set commitIndex = min(leaderCommit, index of last new
+    /// entry)" (figure 2).
     pub(super) fn learn_commit_index(&mut self, index: LogIndex, matched: LogIndex) {
         self.note_commit_index(index);
-        let is_leaders = self.log.last_term() == self.term() || self.has_bug(Bug::CommitPastMatch);
-        let agreed = if is_leaders { self.log.last_index() } else { matched };
-        self.commit_up_to(self.leader_commit.min(agreed));
+        // Only the current leader creates entries of this term. A log that ends with one is
+        // therefore a prefix of the leader's (Log Matching, figure 3).
+        let is_prefix_of_leaders_log = self.log.last_term() == self.term();
+        let mut shared = if is_prefix_of_leaders_log { self.log.last_index() } else { matched };
+        if self.has_bug(Bug::CommitPastMatch) {
+            shared = self.log.last_index();
+        }
+        self.commit_up_to(self.leader_commit.min(shared));
     }
 }

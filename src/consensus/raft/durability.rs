@@ -133,9 +133,13 @@ impl Raft {
     /// Removes all entries from `index` on. Must be called before this step appends any.
     pub(super) fn truncate_from(&mut self, index: LogIndex) {
         assert!(index > self.commit_index, "a committed entry is never removed");
+        assert!(self.leading().is_none(), "a leader never removes entries (figure 3)");
         let removed = self.log.truncate_from(index);
         if self.has_bug(Bug::TruncationKeepsConfiguration) {
-            removed.into_iter().take(1).for_each(|it| self.log.keep_configuration(it));
+            removed
+                .into_iter()
+                .take(1)
+                .for_each(|configuration| self.log.keep_configuration(configuration));
         }
         self.durability.truncate_from(index);
         let draft = self.draft();

@@ -1,3 +1,5 @@
+// Why this file is long: it is one chapter, which a student reads from top to bottom.
+
 //! Leader election (§5.2), and the restriction on candidates (§5.4.1).
 //!
 //! # Problem
@@ -104,7 +106,7 @@ use super::recovery::UNKNOWN_VOTE;
 use super::state::{HardState, Raft, RoleState};
 use crate::{Configuration, Role};
 use kvraft_known_bugs::Bug;
-use kvraft_types::{Instant, LogIndex, NodeId, Term};
+use kvraft_types::{Instant, LogIndex, NodeId, Term, WriteId};
 
 /// Role changes.
 impl Raft {
@@ -124,9 +126,9 @@ impl Raft {
         let has_vote = |configuration: &Configuration| {
             configuration.voters.contains(&self.id()) || configuration.outgoing.contains(&self.id())
         };
-        let uncommitted = self.log.configuration_index() > self.commit_index;
-        let had_vote = uncommitted && has_vote(self.log.configuration_before());
-        (has_vote(self.log.configuration()) || had_vote) && self.recovery.is_none()
+        let is_uncommitted = self.log.configuration_index() > self.commit_index;
+        let may_still_be_needed = is_uncommitted && has_vote(self.log.configuration_before());
+        (has_vote(self.log.configuration()) || may_still_be_needed) && self.recovery.is_none()
     }
 
     /// Returns true if this server's own vote is a quorum.
@@ -152,14 +154,18 @@ impl Raft {
     /// The vote of the current term is kept. A candidate has voted for itself; if it forgot that,
     /// it could help to elect a second leader.
     pub(super) fn become_follower(&mut self, now: Instant, term: Term, leader: Option<NodeId>) {
-        debug_assert!(term >= self.term());
-        let changed = term > self.term() || leader != self.known_leader();
-        let forgets = self.has_bug(Bug::StepDownClearsVote) && self.role().is_candidate();
-        if term > self.term() || leader.is_some() {
-            self.adaptive.timeouts.forget_rival();
-        }
-        if term > self.term() || forgets {
+        assert!(term >= self.term(), "terms never go back");
+        let is_new_term = term > self.term();
+        let has_leader_changed = is_new_term || leader != self.known_leader();
+        // Only a new term gives this server a new vote (Election Safety, figure 3).
+        if is_new_term {
             self.set_hard_state(HardState { term, voted_for: None });
+        }
+        if self.has_bug(Bug::StepDownClearsVote) && self.role().is_candidate() {
+            self.set_hard_state(HardState { term, voted_for: None });
+        }
+        if is_new_term || leader.is_some() {
+            self.adaptive.timeouts.forget_rival();
         }
         if leader.is_some() {
             self.loyal_until = now + self.config.election_timeout.start;
@@ -178,7 +184,7 @@ impl Raft {
         };
         self.become_role(RoleState::Follower { leader, deadline });
         self.hasten_sole_voter(now);
-        if changed {
+        if has_leader_changed {
             self.abandon_forwarded_reads();
         }
     }
@@ -226,19 +232,18 @@ impl Raft {
     /// Steps down if no quorum has responded for an election timeout. The others may have elected
     /// another leader, and clients would wait for this one in vain (dissertation §6.2).
     pub(super) fn check_quorum(&mut self, now: Instant) {
-        let id = self.id();
         let Some(leader) = self.leading() else { return };
-        let heard = |other: NodeId| {
-            let progress = leader.progress.get(&other);
-            let timeout = self.adaptive.response_timeout(other);
-            other == id
-                || progress.is_some_and(|progress| {
-                    now.since(progress.last_heard.unwrap_or(leader.since)) < timeout
-                })
+        let has_responded = |id: NodeId| match leader.progress.get(&id) {
+            // A new leader gives each follower a whole timeout for its first response.
+            Some(progress) => {
+                let silence = now.since(progress.last_heard.unwrap_or(leader.since));
+                silence < self.adaptive.response_timeout(id)
+            }
+            None => id == self.id(),
         };
-        if !quorum(self.log.configuration(), heard) && !self.has_bug(Bug::NoCheckQuorum) {
-            let term = self.term();
-            self.become_follower(now, term, None);
+        let hears_a_quorum = quorum(self.log.configuration(), has_responded);
+        if !hears_a_quorum && !self.has_bug(Bug::NoCheckQuorum) {
+            self.become_follower(now, self.term(), None);
         }
     }
 
@@ -248,13 +253,14 @@ impl Raft {
         !transfer && self.is_loyal(now)
     }
 
+    /// Returns true if this server leads, or has heard from a leader within the shortest election
+    /// timeout (dissertation §4.2.3).
     fn is_loyal(&self, now: Instant) -> bool {
-        let leads = self.leading().is_some();
         let growth = match self.known_leader() {
             Some(_) => self.growth_of(self.config.election_timeout.start),
             None => Duration::ZERO,
         };
-        leads || now < self.loyal_until + growth
+        self.leading().is_some() || now < self.loyal_until + growth
     }
 }
 
@@ -278,7 +284,11 @@ impl Raft {
 
     /// Shortens the election timeout after a hint that the leader of `term` has exited.
     pub(super) fn leader_exited(&mut self, now: Instant, term: Term) {
-        let Some(leader) = self.known_leader().filter(|_| term == self.term()) else { return };
+        let Some(leader) = self.known_leader() else { return };
+        if term != self.term() {
+            return;
+        }
+        // A wrong hint must not end the lease of a leader that is alive.
         if self.config.lease.is_none() {
             self.loyal_until = now;
         }
@@ -291,7 +301,7 @@ impl Raft {
         self.time_out_by(sooner);
     }
 
-    /// Begins a pre-vote.
+    /// Begins a pre-vote. The term stays, so a server that cannot win disturbs no leader.
     pub(super) fn start_pre_vote(&mut self, now: Instant) {
         if !self.may_campaign() || self.leading().is_some() {
             return;
@@ -319,10 +329,14 @@ impl Raft {
         last: (Term, LogIndex),
     ) {
         self.ask_for_recovery(from, false);
-        let granted =
-            next_term > self.term() && self.is_eligible(from, last) && !self.is_loyal(now);
-        let own = (self.log.last_term(), self.log.last_index());
-        if granted && (last, Reverse(from)) > (own, Reverse(self.id())) {
+        // These are the conditions of a real vote, except that nothing is promised or stored.
+        let is_new_term = next_term > self.term();
+        let has_all_committed_entries = self.is_eligible(from, last);
+        let granted = is_new_term && has_all_committed_entries && !self.is_loyal(now);
+
+        let own_last = (self.log.last_term(), self.log.last_index());
+        let is_better_candidate = (last, Reverse(from)) > (own_last, Reverse(self.id()));
+        if granted && is_better_candidate {
             self.adaptive.timeouts.has_rival = true;
         }
         self.send(from, Message::PreVoteReply { term: self.term(), next_term, granted });
@@ -337,6 +351,7 @@ impl Raft {
     ) {
         let expected = self.term().next();
         let RoleState::PreCandidate { votes, .. } = &mut self.role else { return };
+        // An answer to an earlier pre-vote says nothing about the next term.
         if next_term == expected {
             votes.insert(from, granted);
             self.count_votes(now);
@@ -350,25 +365,32 @@ impl Raft {
     /// leadership transfer. Leases depend on loyalty, so with leases nothing may break it: a loyal
     /// server does not start the election, and other loyal servers deny their votes.
     pub(super) fn campaign_on_request(&mut self, now: Instant) {
-        let leased = self.config.lease.is_some();
-        if !(leased && self.is_loyal(now)) {
-            self.campaign(now, !leased);
+        let has_leases = self.config.lease.is_some();
+        if has_leases && self.is_loyal(now) {
+            return;
         }
+        self.campaign(now, !has_leases);
     }
 
-    /// Becomes a candidate in a new term.
+    /// "On conversion to candidate, start election" (figure 2). With `transfer`, loyal servers vote
+    /// too.
     pub(super) fn campaign(&mut self, now: Instant, transfer: bool) {
         if !self.may_campaign() || self.leading().is_some() {
             return;
         }
         self.abandon_forwarded_reads();
-        let term = self.term().next();
-        self.set_hard_state(HardState { term, voted_for: Some(self.id()) });
         self.adaptive.timeouts.forget_rival();
         self.elections_started += 1;
+
+        // "Increment currentTerm" and "Vote for self". The vote counts once it is on disk.
+        let term = self.term().next();
+        self.set_hard_state(HardState { term, voted_for: Some(self.id()) });
+        // "Reset election timer". A new random timeout makes another split vote unlikely (§5.2).
         let deadline = self.election_deadline(now);
         self.role = RoleState::Candidate { votes: BTreeMap::new(), retry: now, deadline, transfer };
+        // "Send RequestVote RPCs to all other servers".
         self.send_vote_requests(now);
+
         if self.has_bug(Bug::VoteBeforeDisk) || self.has_bug(Bug::ForgottenTerm) {
             self.own_vote_is_durable(now);
         }
@@ -376,7 +398,8 @@ impl Raft {
 
     /// Sends requests to all servers that have not responded. Lost requests are retried (§5.5).
     pub(super) fn send_vote_requests(&mut self, now: Instant) {
-        let (last_log_index, last_log_term) = (self.log.last_index(), self.log.last_term());
+        let last_log_index = self.log.last_index();
+        let last_log_term = self.log.last_term();
         let term = self.term();
         let heartbeat_interval = self.config.heartbeat_interval;
         let (request, votes) = match &mut self.role {
@@ -398,60 +421,91 @@ impl Raft {
         // A server that denied its pre-vote may have lost its leader since, so it is asked again.
         let answered: Vec<NodeId> =
             votes.iter().filter(|(_, yes)| **yes || !is_pre_vote).map(|(id, _)| *id).collect();
-        let log_is_durable = self.durability.awaited_for(last_log_index);
+        let log_write = self.durability.awaited_for(last_log_index);
         for id in self.others() {
             if answered.contains(&id) {
                 continue;
             }
-            if is_pre_vote || self.has_bug(Bug::VoteBeforeDisk) {
+            if is_pre_vote {
                 self.send(id, request.clone());
             } else {
-                self.send_durably(id, request.clone(), log_is_durable);
+                // The voters judge the log that the request names, so a crash must not shorten it.
+                self.send_after_vote(id, request.clone(), log_write);
             }
         }
+    }
+
+    /// Sends a message once this server's vote, and the write `also`, are on disk. A server that
+    /// forgot its vote in a crash could vote twice in one term (§5.1).
+    fn send_after_vote(&mut self, to: NodeId, message: Message, also: Option<WriteId>) {
+        if self.has_bug(Bug::VoteBeforeDisk) {
+            return self.send(to, message);
+        }
+        self.send_durably(to, message, also);
     }
 
     /// Counts the candidate's own vote, once it is on disk.
     pub(super) fn own_vote_is_durable(&mut self, now: Instant) {
-        let durable = self.durability.done >= self.durability.hard_state
-            || self.has_bug(Bug::VoteBeforeDisk)
-            || self.has_bug(Bug::ForgottenTerm);
+        let is_durable = self.durability.done >= self.durability.hard_state;
+        if !is_durable && !self.has_bug(Bug::VoteBeforeDisk) && !self.has_bug(Bug::ForgottenTerm) {
+            return;
+        }
         let id = self.id();
         let RoleState::Candidate { votes, .. } = &mut self.role else { return };
-        if durable && votes.insert(id, true).is_none() {
+        if votes.insert(id, true).is_none() {
             self.count_votes(now);
         }
     }
 
-    /// Responds to a request for a vote (figure 2, RequestVote RPC, receiver).
+    /// Responds to a request for a vote (figure 2, RequestVote RPC, receiver). `last` is the term
+    /// and the index of the candidate's last entry.
     pub(super) fn request_vote(
         &mut self,
         now: Instant,
-        from: NodeId,
+        candidate: NodeId,
         term: Term,
         last: (Term, LogIndex),
     ) {
-        let free = self.hard_state.voted_for.is_none_or(|id| id == from || id == UNKNOWN_VOTE);
-        let refuses = self.has_bug(Bug::LearnerRefusesVote) && !self.may_campaign();
-        let granted = term == self.term() && free && self.is_eligible(from, last) && !refuses;
+        assert!(term <= self.term(), "a newer term is adopted before a message is handled");
+
+        // 1. "Reply false if term < currentTerm": that election is over (§5.1).
+        let is_current_term = term == self.term();
+
+        // 2. "If votedFor is null or candidateId, ...": with one vote for each server, only one
+        // candidate can have a majority (§5.2). A repeated request gets the same answer.
+        let is_vote_free = match self.hard_state.voted_for {
+            None => true,
+            // `is_eligible` decides for a server that has lost its vote with its log.
+            Some(UNKNOWN_VOTE) => true,
+            Some(voted_for) => voted_for == candidate,
+        };
+
+        // "... and candidate's log is at least as up-to-date as receiver's log, grant vote": each
+        // committed entry is on a majority, so a candidate without it cannot win (§5.4.1).
+        let has_all_committed_entries = self.is_eligible(candidate, last);
+
+        let mut granted = is_current_term && is_vote_free && has_all_committed_entries;
+        // A learner votes too, because it may not know of its promotion (dissertation §4.1).
+        if self.has_bug(Bug::LearnerRefusesVote) && !self.may_campaign() {
+            granted = false;
+        }
         if granted {
-            if self.hard_state.voted_for.is_none() {
-                let voted_for = Some(from);
-                self.set_hard_state(HardState { term, voted_for });
-            }
-            // Granting a vote restarts the election timeout (figure 2, rules for followers).
-            let next = self.election_deadline(now);
-            if let RoleState::Follower { deadline, .. } | RoleState::PreCandidate { deadline, .. } =
-                &mut self.role
-            {
-                *deadline = next;
-            }
+            self.grant_vote(now, candidate);
         }
         let reply = Message::RequestVoteReply { term: self.term(), granted };
-        if self.has_bug(Bug::VoteBeforeDisk) {
-            self.send(from, reply);
-        } else {
-            self.send_durably(from, reply, None);
+        self.send_after_vote(candidate, reply, None);
+    }
+
+    fn grant_vote(&mut self, now: Instant, candidate: NodeId) {
+        if self.hard_state.voted_for.is_none() {
+            self.set_hard_state(HardState { term: self.term(), voted_for: Some(candidate) });
+        }
+        // The candidate gets a whole election timeout to win, before this server competes with it.
+        let next = self.election_deadline(now);
+        if let RoleState::Follower { deadline, .. } | RoleState::PreCandidate { deadline, .. } =
+            &mut self.role
+        {
+            *deadline = next;
         }
     }
 
@@ -471,6 +525,7 @@ impl Raft {
     ) {
         let current = self.term();
         let RoleState::Candidate { votes, .. } = &mut self.role else { return };
+        // The voter may have given its vote of this term to another candidate.
         if term == current {
             votes.insert(from, granted);
             self.count_votes(now);
@@ -479,12 +534,13 @@ impl Raft {
 
     /// Advances from pre-vote to election, or from election to leadership, if a quorum agrees.
     fn count_votes(&mut self, now: Instant) {
-        let yes = |votes: &BTreeMap<NodeId, bool>| {
+        let has_won = |votes: &BTreeMap<NodeId, bool>| {
             quorum(self.log.configuration(), |id| votes.get(&id) == Some(&true))
         };
         match &self.role {
-            RoleState::PreCandidate { votes, .. } if yes(votes) => self.pre_vote_won(now),
-            RoleState::Candidate { votes, .. } if yes(votes) => self.become_leader(now),
+            RoleState::PreCandidate { votes, .. } if has_won(votes) => self.pre_vote_won(now),
+            // "If votes received from majority of servers: become leader" (figure 2).
+            RoleState::Candidate { votes, .. } if has_won(votes) => self.become_leader(now),
             _ => {}
         }
     }

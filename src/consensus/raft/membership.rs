@@ -119,25 +119,35 @@ impl Raft {
             return Err(Refusal::NotLeader { leader: self.leader() });
         };
         let current = self.log.configuration();
-        let settled = self.log.configuration_index() <= self.commit_index
-            && current.outgoing.is_empty()
-            && leader.first_of_term <= self.commit_index;
-        let skips_checks = self.has_bug(Bug::SingleServerChange);
-        if (!settled || leader.transfer.is_some()) && !skips_checks {
+        // Two changes at once could have majorities that do not overlap (§6).
+        let is_previous_change_over =
+            self.log.configuration_index() <= self.commit_index && current.outgoing.is_empty();
+        // A deposed leader may have begun a change that this one lacks. The first commit of this
+        // term keeps that change from ever being committed (dissertation §4.1, errata).
+        let has_committed_in_term = leader.first_of_term <= self.commit_index;
+        let may_begin =
+            is_previous_change_over && has_committed_in_term && leader.transfer.is_none();
+        if !may_begin && !self.has_bug(Bug::SingleServerChange) {
             return Err(Refusal::ChangeUnderWay);
         }
+
         let mut next = apply_changes(current, changes).map_err(Refusal::Invalid)?;
+        // A new voter that lags would hold up commits (dissertation §4.2.1). This includes servers
+        // that the same request adds and promotes.
         let limit = self.longest_election_timeout();
-        let behind = |node: &&NodeId| {
+        let is_behind = |node: &&NodeId| {
             !leader.progress.get(node).is_some_and(|progress| progress.has_caught_up(now, limit))
         };
-        // This includes servers that the same request adds and promotes.
-        let mut promoted = next.voters.difference(&current.voters);
-        if let Some(node) = promoted.find(behind) {
+        if let Some(node) = next.voters.difference(&current.voters).find(is_behind) {
             return Err(Refusal::NotCaughtUp { node: *node });
         }
-        let joint = !skips_checks && !self.has_bug(Bug::JointIgnoresOld);
-        if next.voters != current.voters && joint {
+
+        if self.has_bug(Bug::SingleServerChange) || self.has_bug(Bug::JointIgnoresOld) {
+            return Ok(next);
+        }
+        // Servers switch at different times. So the old voters must agree to everything until no
+        // leader can be elected without the new ones (§6, figure 10).
+        if next.voters != current.voters {
             next.outgoing = current.voters.clone();
             // Members that leave must be reachable until C_new is committed.
             for (id, address) in &current.addresses {
@@ -151,7 +161,8 @@ impl Raft {
 
     /// Updates the set of followers after the configuration has changed.
     pub(super) fn members_changed(&mut self, now: Instant) {
-        let (others, last) = (self.others(), self.log.last_index());
+        let others = self.others();
+        let last = self.log.last_index();
         let Some(leader) = self.leading_mut() else { return };
         leader.progress.retain(|id, _| others.contains(id));
         for id in others {
@@ -166,21 +177,24 @@ impl Raft {
     /// Takes the next step of a change after a configuration is committed.
     pub(super) fn advance_membership_change(&mut self, now: Instant) {
         let Some(leader) = self.leading() else { return };
-        if self.log.configuration_index() > self.commit_index
-            || leader.first_of_term > self.commit_index
-        {
+        // Until C_old,new is committed, the old voters could still elect a leader alone (§6).
+        let is_committed = self.log.configuration_index() <= self.commit_index;
+        let has_committed_in_term = leader.first_of_term <= self.commit_index;
+        if !is_committed || !has_committed_in_term {
             return;
         }
         let current = self.log.configuration();
-        if !current.outgoing.is_empty() {
+        let is_joint = !current.outgoing.is_empty();
+        if is_joint {
             let mut next = current.clone();
             next.outgoing.clear();
             let members = next.members();
             next.addresses.retain(|id, _| members.contains(id));
-            let (term, index) = (self.term(), self.log.last_index().next());
-            self.append(Entry { term, index, payload: Payload::Configuration(next) });
+            let index = self.log.last_index().next();
+            self.append(Entry { term: self.term(), index, payload: Payload::Configuration(next) });
             self.members_changed(now);
         } else if !current.voters.contains(&self.id()) {
+            // C_new is committed, so the others no longer need this leader (§6).
             self.leave(now);
         }
     }

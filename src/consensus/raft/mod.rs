@@ -36,7 +36,9 @@
 //! 10. [`transfer`]: leadership transfer (dissertation §3.10).
 //!
 //! Each chapter states the problem and the rule. It then shows what can go wrong without the rule,
-//! and names the scripts that demonstrate it.
+//! and names the scripts that demonstrate it. The code quotes each rule of figure 2 where it obeys
+//! that rule, so a search for the paper's words finds it. A reader can ignore every `has_bug`: only
+//! the simulator and the lessons enable a bug.
 //!
 //! The other modules support the chapters: [`message`] (the messages between servers),
 //! [`validation`] (validation of incoming messages), [`log`] (the log in memory), [`durability`]

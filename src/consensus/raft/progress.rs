@@ -37,9 +37,9 @@
 //!
 //! **New members.** A new member gets a vote only after it has caught up. Otherwise the group might
 //! be unable to commit entries until then (dissertation §4.2.1). Its replication is divided into
-//! *rounds*: in each, the leader sends all entries that its log contained when the round began. The
-//! member has caught up once a round takes no longer than an election timeout. It loses that status
-//! if the current round takes longer.
+//! *passes* (the dissertation says rounds): in each, the leader sends all entries that its log
+//! contained when the pass began. The member has caught up once a pass takes no longer than an
+//! election timeout. It loses that status if the current pass takes longer.
 //!
 //! **Slow links.** A missing response may be lost, or still on its way over a slow link. In the
 //! second case an immediate retry makes the link even slower, and the same entries are sent again
@@ -64,6 +64,7 @@
 //! `a_learner_that_died_after_catching_up_gets_no_vote`.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -94,7 +95,7 @@ pub struct Progress {
     pub reading_from: Option<LogIndex>,
     /// Response timeout, in election timeouts.
     pub(super) timeout_factor: u32,
-    pub catching_up: CatchUpRound,
+    pub catching_up: CatchUpPass,
 }
 
 /// Size from which a request gains nothing from being combined with others.
@@ -103,15 +104,18 @@ const LARGE_REQUEST_BYTES: usize = 96 << 10;
 /// Longest response timeout, in election timeouts.
 const MAX_TIMEOUT_FACTOR: u32 = 8;
 
-/// Current round of replication, which shows whether the member keeps up.
+/// Current pass of replication, which shows whether the member keeps up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct CatchUpRound {
-    /// The leader's last index when the round began.
+pub struct CatchUpPass {
+    /// The leader's last index when the pass began.
     target: LogIndex,
     pub(super) since: Instant,
-    /// True if the previous round was short enough.
+    /// True if the previous pass was short enough.
     done: bool,
 }
+
+#[doc(hidden)]
+pub use CatchUpPass as CatchUpRound;
 
 /// Replication state of a follower.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -161,14 +165,14 @@ impl InFlight {
     }
 
     /// Returns the time that the oldest request has waited for its response; zero if there is none.
-    pub fn overdue(&self, now: Instant) -> std::time::Duration {
+    pub fn overdue(&self, now: Instant) -> Duration {
         if self.messages.is_empty() { Default::default() } else { now.since(self.since) }
     }
 }
 
 impl Progress {
-    /// Returns the initial progress of a follower. A new leader starts at the end of its own log
-    /// (figure 2).
+    /// Returns the initial progress of a follower. nextIndex is "initialized to leader last log
+    /// index + 1", and matchIndex to 0 (figure 2): the leader hopes for the best, and knows nothing.
     pub fn new(now: Instant, next_index: LogIndex) -> Progress {
         Progress {
             match_index: LogIndex(0),
@@ -180,36 +184,36 @@ impl Progress {
             commit_notice_due: None,
             reading_from: None,
             timeout_factor: 1,
-            catching_up: CatchUpRound { target: next_index.previous(), since: now, done: false },
+            catching_up: CatchUpPass { target: next_index.previous(), since: now, done: false },
         }
     }
 
-    /// Ends the current round if it is complete, and begins the next. `last` is the leader's last
-    /// index, `limit` the longest time that a round may take.
-    pub fn count_rounds(&mut self, now: Instant, last: LogIndex, limit: std::time::Duration) {
-        let CatchUpRound { target, since, .. } = self.catching_up;
+    /// Ends the current pass if it is complete, and begins the next. `last` is the leader's last
+    /// index, `limit` the longest time that a pass may take.
+    pub(crate) fn count_passes(&mut self, now: Instant, last: LogIndex, limit: Duration) {
+        let CatchUpPass { target, since, .. } = self.catching_up;
         if self.match_index >= target {
             let done = now.since(since) <= limit;
-            self.catching_up = CatchUpRound { target: last, since: now, done };
+            self.catching_up = CatchUpPass { target: last, since: now, done };
         }
     }
 
-    /// Returns true if the previous round took no longer than `limit`, and the current one has not
+    /// Returns true if the previous pass took no longer than `limit`, and the current one has not
     /// exceeded it either: the member may have died since.
-    pub fn has_caught_up(&self, now: Instant, limit: std::time::Duration) -> bool {
+    pub fn has_caught_up(&self, now: Instant, limit: Duration) -> bool {
         self.catching_up.done && now.since(self.catching_up.since) <= limit
     }
 
     /// Returns true if the follower responds, but has not caught up yet.
-    pub fn is_catching_up(&self, now: Instant, limit: std::time::Duration) -> bool {
+    pub fn is_catching_up(&self, now: Instant, limit: Duration) -> bool {
         self.last_heard.is_some_and(|heard| now.since(heard) <= limit)
             && !self.has_caught_up(now, limit)
     }
 
     /// Returns the status to report. `last` is the leader's last index.
     ///
-    /// `behind_since` is the beginning of the current round, because the round covers only entries
-    /// that existed then. A response to a heartbeat also begins a round. So for a follower that had
+    /// `behind_since` is the beginning of the current pass, because the pass covers only entries
+    /// that existed then. A response to a heartbeat also begins a pass. So for a follower that had
     /// all entries, the value is too early by at most one heartbeat interval.
     pub fn status(&self, last: LogIndex) -> PeerStatus {
         let in_flight = match &self.state {
@@ -238,7 +242,7 @@ impl Progress {
     }
 
     /// Gives up on requests whose response is overdue. `timeout` is the longest election timeout.
-    pub fn give_up_overdue(&mut self, now: Instant, timeout: std::time::Duration) {
+    pub fn give_up_overdue(&mut self, now: Instant, timeout: Duration) {
         let State::Replicate(in_flight) = &self.state else { return };
         if in_flight.overdue(now) > timeout * self.timeout_factor {
             self.timeout_factor = (self.timeout_factor * 2).min(MAX_TIMEOUT_FACTOR);
@@ -248,15 +252,18 @@ impl Progress {
 
     /// Records that the follower has all entries up to `index` on disk. `timeout` is the longest
     /// election timeout.
-    pub fn matched(&mut self, now: Instant, index: LogIndex, timeout: std::time::Duration) {
+    pub fn matched(&mut self, now: Instant, index: LogIndex, timeout: Duration) {
+        // A response in time shows that the link is fast again.
         if let State::Replicate(in_flight) = &self.state
             && index > self.match_index
             && in_flight.overdue(now) <= timeout
         {
             self.timeout_factor = (self.timeout_factor / 2).max(1);
         }
+        // Responses arrive in any order, but matchIndex "increases monotonically" (figure 2).
         self.match_index = self.match_index.max(index);
         match &mut self.state {
+            // The search for the last common entry is over.
             State::Probe { .. } => {
                 self.next_index = self.match_index.next();
                 self.state = State::Replicate(InFlight::default());
@@ -294,6 +301,7 @@ impl Progress {
 
     /// Searches for the last common entry from `next_index - 1` on, one request at a time.
     pub fn probe_from(&mut self, next_index: LogIndex) {
+        // The logs are known to be identical up to `match_index`, so the search ends there.
         self.next_index = next_index.max(self.match_index.next());
         self.state = State::Probe { sent: false };
     }
@@ -314,7 +322,9 @@ pub(super) fn window_is_full(config: &Config, progress: &Progress, parts: usize)
     let Config { max_in_flight_messages, max_in_flight_bytes, .. } = config;
     match &progress.state {
         State::Probe { sent } => *sent,
-        State::Replicate(f) => f.is_full(max_in_flight_messages * parts, *max_in_flight_bytes),
+        State::Replicate(in_flight) => {
+            in_flight.is_full(max_in_flight_messages * parts, *max_in_flight_bytes)
+        }
         State::Snapshot(_) => true,
     }
 }

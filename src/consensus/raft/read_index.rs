@@ -188,6 +188,7 @@ impl Raft {
         term: Term,
         context: ReadContext,
     ) {
+        // A request of an earlier term does not show that its sender still follows this leader.
         if term == self.term() {
             self.accept_read(now, ReadOrigin::Follower(from, context));
         }
@@ -195,19 +196,37 @@ impl Raft {
 
     /// Accepts a read. Returns false if too many are waiting.
     fn accept_read(&mut self, now: Instant, reader: ReadOrigin) -> bool {
-        let (limit, at) = (self.config.max_pending_reads, self.commit_index);
-        let skips_confirmation = self.has_bug(Bug::UnconfirmedReads);
-        let is_confirmed = matches!(reader, ReadOrigin::Follower(from, _)
-            if quorum(self.log.configuration(), |id| id == from || id == self.id()));
-        let Some(Leader { reads, first_of_term, .. }) = self.leading_mut() else { return false };
-        if (is_confirmed || reads.has_lease(now) || skips_confirmation) && at >= *first_of_term {
-            self.serve(at, [reader]);
+        let Some(leader) = self.leading() else { return false };
+
+        // A new leader has all committed entries, but does not know which they are until it has
+        // committed one of its own term (§8).
+        let knows_commit_index = self.commit_index >= leader.first_of_term;
+
+        // Another leader may have been elected, and have acknowledged newer writes (§8). Two things
+        // rule that out without a round: a lease, and a follower's own request. That follower was
+        // in this term after the read began, and two servers may be a quorum.
+        let has_lease = leader.reads.has_lease(now);
+        let has_quorum_with_reader = match reader {
+            ReadOrigin::Follower(follower, _) => {
+                quorum(self.log.configuration(), |id| id == follower || id == self.id())
+            }
+            ReadOrigin::Client(_) => false,
+        };
+        let mut is_still_leader = has_lease || has_quorum_with_reader;
+        if self.has_bug(Bug::UnconfirmedReads) {
+            is_still_leader = true;
+        }
+
+        if knows_commit_index && is_still_leader {
+            self.serve(self.commit_index, [reader]);
             return true;
         }
-        if reads.pending() >= limit {
+        if leader.reads.pending() >= self.config.max_pending_reads {
             return false;
         }
-        reads.waiting.push(reader);
+        // A round that began before this read confirms nothing about it, so it waits for the next.
+        let Some(leader) = self.leading_mut() else { return false };
+        leader.reads.waiting.push(reader);
         self.start_round(now);
         true
     }
@@ -215,56 +234,63 @@ impl Raft {
     /// Begins a round for the waiting reads, unless another round is in progress or the no-op is
     /// not committed.
     pub(super) fn start_round(&mut self, now: Instant) {
-        let (at, leased) = (self.commit_index, self.config.lease.is_some());
-        let skips_noop = self.has_bug(Bug::ReadBeforeNoop);
-        let Some(Leader { reads, first_of_term, .. }) = self.leading_mut() else { return };
-        let early = at < *first_of_term && !skips_noop;
-        if reads.waiting.is_empty() || reads.current.is_some() || early {
+        let Some(Leader { reads, first_of_term, .. }) = self.leading() else { return };
+        if reads.waiting.is_empty() || reads.current.is_some() {
             return;
         }
-        reads.begin(now, leased);
-        let (number, readers) = (reads.newest_round, std::mem::take(&mut reads.waiting));
-        reads.current = Some(Round { number, at, readers });
+        // An older commit index could miss a write that the previous leader has acknowledged (§8).
+        let knows_commit_index = self.commit_index >= *first_of_term;
+        if !knows_commit_index && !self.has_bug(Bug::ReadBeforeNoop) {
+            return;
+        }
+        let Raft { role: RoleState::Leader(leader), config, .. } = self else { return };
+        let reads = &mut leader.reads;
+        reads.begin(now, config.lease.is_some());
+        let readers = std::mem::take(&mut reads.waiting);
+        reads.current = Some(Round { number: reads.newest_round, at: self.commit_index, readers });
         self.send_heartbeats();
+        // A sole voter needs no response.
         self.confirm_reads(now);
     }
 
     /// Begins a round with each heartbeat if leases are enabled, so that the lease continues
     /// without reads.
     pub(super) fn begin_lease_round(&mut self, now: Instant) {
-        let leased = self.config.lease.is_some();
-        if let Some(leader) = self.leading_mut().filter(|_| leased) {
-            leader.reads.begin(now, leased);
+        if self.config.lease.is_some()
+            && let Some(leader) = self.leading_mut()
+        {
+            leader.reads.begin(now, true);
         }
     }
 
     /// Serves the reads of the current round once a quorum has answered it.
     pub(super) fn confirm_reads(&mut self, now: Instant) {
-        let id = self.id();
-        let length = self.lease_length();
-        let from_answer = self.has_bug(Bug::LeaseFromAnswer);
-        let Raft { role: RoleState::Leader(leader), log, .. } = self else { return };
+        let lease_length = self.lease_length();
+        let counts_from_answer = self.has_bug(Bug::LeaseFromAnswer);
+        let Raft { role: RoleState::Leader(leader), log, config, .. } = self else { return };
         let Leader { progress, reads, .. } = &mut **leader;
-        let newest = reads.newest_round;
-        let answered_by = |other| match progress.get(&other) {
+        let answered_by = |id| match progress.get(&id) {
             Some(progress) => progress.acknowledged_round,
-            None if other == id => newest,
+            None if id == config.id => reads.newest_round,
             None => 0,
         };
-        let answered = reached(log.configuration(), answered_by);
-        if let Some(length) = length {
-            let heard = reads.begun.front().is_some_and(|round| round.0 <= answered);
-            reads.extend_lease(answered, length);
-            if from_answer && heard {
+        // A quorum was still in this term after this round began, so no other leader had been
+        // elected by then (dissertation §6.4).
+        let confirmed = reached(log.configuration(), answered_by);
+
+        if let Some(length) = lease_length {
+            // The lease counts from the start of the round. The followers have been loyal since
+            // they received it, which may be long before their responses arrive.
+            let is_new = reads.begun.front().is_some_and(|(round, _)| *round <= confirmed);
+            reads.extend_lease(confirmed, length);
+            if counts_from_answer && is_new {
                 reads.lease_until = Some(now + length);
             }
         }
         // With leases, later rounds have often begun before the responses arrive. They confirm this
         // one, too.
-        if let Some(Round { at, readers, .. }) =
-            reads.current.take_if(|round| round.number <= answered)
-        {
-            self.serve(at, readers);
+        if let Some(round) = reads.current.take_if(|round| round.number <= confirmed) {
+            self.serve(round.at, round.readers);
             self.start_round(now);
         }
     }
@@ -275,6 +301,7 @@ impl Raft {
     }
 
     fn serve(&mut self, at: LogIndex, readers: impl IntoIterator<Item = ReadOrigin>) {
+        assert!(at <= self.commit_index, "a read sees only committed entries");
         let term = self.term();
         for reader in readers {
             match reader {
@@ -383,14 +410,14 @@ impl Raft {
 
     /// Retries the current request when it is due: it or its response may be lost.
     pub(super) fn retry_read_index(&mut self, now: Instant) {
-        let (leader, interval) = (self.leader(), self.read_retry_interval());
+        let interval = self.read_retry_interval();
         let Some(open) = self.forwarded_reads.open.as_mut().filter(|open| now >= open.again_at)
         else {
             return;
         };
         open.again_at = now + interval;
         let context = open.context;
-        if let Some(to) = leader {
+        if let Some(to) = self.leader() {
             self.send_read_index(to, context);
         }
     }
@@ -404,13 +431,12 @@ impl Raft {
         context: ReadContext,
         at: LogIndex,
     ) {
-        let current = term == self.term() && self.leader() == Some(from);
-        let open = &mut self.forwarded_reads.open;
-        let Some(ReadIndexRequest { readers, .. }) =
-            open.take_if(|it| current && it.context == context)
-        else {
+        if term != self.term() || self.leader() != Some(from) {
             return;
-        };
+        }
+        // The response to an earlier request may have an index from before these reads began.
+        let open = self.forwarded_reads.open.take_if(|request| request.context == context);
+        let Some(ReadIndexRequest { readers, .. }) = open else { return };
         // A leader that responds by its lease has sent no heartbeat with this commit index.
         self.learn_commit_index(at, LogIndex(0));
         readers.into_iter().for_each(|ticket| self.effect(Effect::ServeRead { ticket, at }));

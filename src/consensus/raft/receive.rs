@@ -64,6 +64,7 @@ impl Raft {
         assert!(self.term() >= term, "a server never stays behind a term that it has seen");
     }
 
+    /// "Respond to RPCs from candidates and leaders" (figure 2), and handle the responses.
     fn dispatch(&mut self, now: Instant, from: NodeId, message: Message) {
         match message {
             Message::PreVote { next_term, last_log_index, last_log_term } => {

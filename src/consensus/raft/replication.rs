@@ -1,3 +1,5 @@
+// Why this file is long: it is one chapter, which a student reads from top to bottom.
+
 //! Log replication (§5.3).
 //!
 //! # Problem
@@ -88,7 +90,7 @@ use super::recovery::UNCOUNTED;
 use super::state::{Leader, Raft, RoleState};
 use crate::{Consensus, Effect, Entry, Payload, Proposal, Refusal};
 use kvraft_known_bugs::Bug;
-use kvraft_types::{Instant, LogIndex, NodeId, RequestId, Term};
+use kvraft_types::{Instant, LogIndex, NodeId, RequestId, Term, WriteId};
 
 /// Messages to a follower that is far behind are smaller by this factor, and as many more may be in
 /// flight. While one is read from the leader's disk, the next is on the network, a third is written
@@ -99,7 +101,10 @@ const CATCH_UP_PARTS: usize = 4;
 impl Raft {
     /// Becomes the leader: appends a no-op entry (§8) and replicates it.
     pub(super) fn become_leader(&mut self, now: Instant) {
+        assert_eq!(self.hard_state.voted_for, Some(self.id()), "a leader has voted for itself");
         let first_of_term = self.log.last_index().next();
+        // nextIndex and matchIndex are "reinitialized after election" (figure 2): other leaders may
+        // have changed the followers' logs since this server last led.
         let progress: BTreeMap<NodeId, Progress> =
             self.others().into_iter().map(|id| (id, Progress::new(now, first_of_term))).collect();
         self.elections_won += 1;
@@ -118,11 +123,14 @@ impl Raft {
             proposed_bytes: 0,
             transfer: None,
         }));
+        // "Upon election: send initial empty AppendEntries RPCs (heartbeat) to each server" (figure
+        // 2). Ours carry a no-op, because only an entry of this term commits the earlier ones.
         self.append(Entry { term: self.term(), index: first_of_term, payload: Payload::Noop });
         self.replicate(now);
     }
 
-    /// Appends client commands in order, and replicates them.
+    /// "If command received from client: append entry to local log, respond after entry applied to
+    /// state machine" (figure 2). The driver responds, when it applies the entry.
     pub(super) fn propose(&mut self, now: Instant, proposals: Vec<Proposal>) {
         let before = self.log.last_index();
         let mut batch_bytes = 0;
@@ -135,7 +143,9 @@ impl Raft {
             }
         }
         let last = self.log.last_index();
-        if let Some(leader) = self.leading_mut().filter(|_| last > before) {
+        if last > before
+            && let Some(leader) = self.leading_mut()
+        {
             leader.proposed.push_back((last, batch_bytes));
             self.replicate(now);
         }
@@ -143,16 +153,22 @@ impl Raft {
 
     /// Accepts one command. Returns false if it is held back during a leadership transfer.
     fn accept_proposal(&mut self, Proposal { ticket, command }: Proposal) -> Result<bool, Refusal> {
-        let (limit, size) = (self.config.max_uncommitted_bytes, command.len());
-        let regardless = self.has_bug(Bug::TransferToLagging);
-        let known = self.leader();
+        let limit = self.config.max_uncommitted_bytes;
+        let size = command.len();
+        let ignores_transfer = self.has_bug(Bug::TransferToLagging);
+        let known_leader = self.leader();
+        // Entries flow only from the leader to the followers (§5).
         let Some(leader) = self.leading_mut() else {
-            return Err(Refusal::NotLeader { leader: known });
+            return Err(Refusal::NotLeader { leader: known_leader });
         };
-        if let Some(transfer) = leader.transfer.as_mut().filter(|_| !regardless) {
+        // A successor could never catch up with a log that keeps growing (dissertation §3.10).
+        if let Some(transfer) = &mut leader.transfer
+            && !ignores_transfer
+        {
             transfer.hold(Proposal { ticket, command }, limit)?;
             return Ok(false);
         }
+        // Without a quorum nothing is applied, and the entries would fill the memory.
         if leader.proposed_bytes + size > limit {
             return Err(Refusal::Busy);
         }
@@ -163,7 +179,9 @@ impl Raft {
 
     /// Appends an entry to the leader's log, and reports its index and term.
     pub(super) fn append_next(&mut self, ticket: RequestId, payload: Payload) {
-        let (term, index) = (self.term(), self.log.last_index().next());
+        assert!(self.leading().is_some(), "only a leader creates entries (Log Matching, figure 3)");
+        let term = self.term();
+        let index = self.log.last_index().next();
         self.append(Entry { term, index, payload });
         self.effect(Effect::Accepted { ticket, index, term });
     }
@@ -182,6 +200,9 @@ impl Raft {
 
     /// Sends `id` one message with entries, or reads them from disk. Returns true if more can be
     /// sent.
+    ///
+    /// "If last log index ≥ nextIndex for a follower: send AppendEntries RPC with log entries
+    /// starting at nextIndex" (figure 2).
     fn send_next(&mut self, now: Instant, id: NodeId) -> bool {
         let header = AppendHeader::of(self);
         let Raft { role: RoleState::Leader(leader), log, effects, config, .. } = self else {
@@ -190,19 +211,28 @@ impl Raft {
         let Some(progress) = leader.progress.get_mut(&id) else { return false };
         let next = progress.next_index;
         let last = log.last_index();
-        let far_behind = next < log.cached_from();
-        let parts = if far_behind { CATCH_UP_PARTS } else { 1 };
-        match &progress.state {
-            State::Snapshot(_) => return false,
-            State::Probe { sent: true } => return false,
-            State::Probe { .. } | State::Replicate(_) if next < log.first_index() => {
-                self.begin_snapshot(now, id);
+        assert!(progress.match_index < next, "acknowledged entries are not sent again");
+
+        // Until the response arrives, the leader does not know which entries the follower needs.
+        if matches!(progress.state, State::Snapshot(_) | State::Probe { sent: true }) {
+            return false;
+        }
+        // Only the snapshot still has the entries that a compaction has discarded (§7).
+        if next < log.first_index() {
+            self.begin_snapshot(now, id);
+            return false;
+        }
+        // A probe goes out even without entries, because it asks for the last common one.
+        if matches!(progress.state, State::Replicate(_)) {
+            let has_all_entries = next > last;
+            let is_only_on_disk = next < log.cached_from();
+            let parts = if is_only_on_disk { CATCH_UP_PARTS } else { 1 };
+            // A slow follower may cost the leader no more than its window (dissertation §10.2.2).
+            if has_all_entries || window_is_full(config, progress, parts) {
                 return false;
             }
-            State::Probe { sent: false } => {}
-            State::Replicate(_) if next > last => return false,
-            State::Replicate(_) if window_is_full(config, progress, parts) => return false,
-            State::Replicate(_) if far_behind => {
+            if is_only_on_disk {
+                // `log_read` sends the entries when they arrive.
                 if progress.reading_from.is_none() {
                     progress.reading_from = Some(next);
                     let to = log.cached_from().previous();
@@ -211,7 +241,6 @@ impl Raft {
                 }
                 return false;
             }
-            State::Replicate(_) => {}
         }
         let entries = log.slice(next, last, config.max_message_bytes);
         send_entries(now, log, effects, (id, progress), header, entries)
@@ -221,10 +250,10 @@ impl Raft {
     pub(super) fn log_read(&mut self, now: Instant, from: LogIndex, mut entries: Vec<Entry>) {
         // Entries may have been removed while they were read. The log still knows the term of the
         // entry right before its first one, so the index is checked as well.
-        let first = self.log.first_index();
-        let there = |e: &&Entry| e.index >= first && self.log.term(e.index) == Some(e.term);
-        let still = entries.iter().take_while(there).count();
-        entries.truncate(still);
+        let is_in_log = |entry: &&Entry| {
+            entry.index >= self.log.first_index() && self.log.term(entry.index) == Some(entry.term)
+        };
+        entries.truncate(entries.iter().take_while(is_in_log).count());
         self.log_read_for_applying(from, &entries);
         for id in self.others() {
             let header = AppendHeader::of(self);
@@ -236,16 +265,18 @@ impl Raft {
                 continue;
             }
             progress.reading_from = None;
-            let replicating = matches!(progress.state, State::Replicate(_));
-            let wanted = replicating && progress.next_index == from && !entries.is_empty();
-            if wanted && !window_is_full(config, progress, CATCH_UP_PARTS) {
+            // A response may have changed the follower's progress during the read.
+            let is_replicating = matches!(progress.state, State::Replicate(_));
+            let are_next = is_replicating && progress.next_index == from && !entries.is_empty();
+            if are_next && !window_is_full(config, progress, CATCH_UP_PARTS) {
                 send_entries(now, log, effects, (id, progress), header, entries.clone());
             }
             self.replicate_to(now, id);
         }
     }
 
-    /// Sends periodic heartbeats, and gives up on requests without a response.
+    /// Sends the heartbeats that "repeat during idle periods to prevent election timeouts" (figure
+    /// 2), and gives up on requests without a response.
     pub(super) fn heartbeat(&mut self, now: Instant) {
         let due = now + self.config.heartbeat_interval;
         self.check_quorum(now);
@@ -269,10 +300,12 @@ impl Raft {
     pub(super) fn send_heartbeats_to(&mut self, is_wanted: impl Fn(&Progress) -> bool) {
         let header = AppendHeader::of(self);
         let Raft { role: RoleState::Leader(leader), log, effects, .. } = self else { return };
-        for (id, progress) in leader.progress.iter_mut().filter(|(_, it)| is_wanted(it)) {
+        for (id, progress) in leader.progress.iter_mut().filter(|(_, progress)| is_wanted(progress))
+        {
             progress.commit_notice_due = None;
             let previous = match progress.state {
                 State::Probe { .. } => progress.next_index.previous(),
+                // The follower has this entry, even if the heartbeat overtakes later ones.
                 State::Replicate(_) | State::Snapshot(_) => progress.match_index,
             };
             let message = header.append_entries(log, previous, Vec::new());
@@ -289,6 +322,7 @@ impl Raft {
         round: u64,
         result: AppendResult,
     ) {
+        // Since an earlier term, another leader may have replaced the acknowledged entries.
         if term < self.term() {
             return;
         }
@@ -302,19 +336,21 @@ impl Raft {
             _ => progress.note_counted(round, result),
         }
         match result {
+            // "If successful: update nextIndex and matchIndex for follower" (figure 2).
             AppendResult::Matched(index) => {
                 progress.matched(now, index, timeout);
-                progress.count_rounds(now, log.last_index(), limit);
+                progress.count_passes(now, log.last_index(), limit);
             }
             AppendResult::Stale => {}
+            // "If AppendEntries fails because of log inconsistency: decrement nextIndex and retry".
             AppendResult::Conflict { rejected, term, index } => {
-                // A response to an outdated request changes nothing.
-                let open = match progress.state {
+                // A delayed response must not send the search back to where it has already been.
+                let is_current = match progress.state {
                     State::Probe { .. } => rejected == progress.next_index.previous(),
                     State::Replicate(_) => rejected > progress.match_index,
                     State::Snapshot(_) => false,
                 };
-                if open {
+                if is_current {
                     progress.probe_from(next_index_after_conflict(log, rejected, term, index));
                 }
                 self.remind(from, rejected);
@@ -343,62 +379,93 @@ impl Raft {
         else {
             return;
         };
-        let reply = |raft: &Raft, result| {
-            let round = if raft.recovery.is_some() { UNCOUNTED } else { round };
-            Message::AppendEntriesReply { term: raft.term(), round, result }
-        };
+        assert!(term <= self.term(), "a newer term is adopted before a message is handled");
+
+        // 1. "Reply false if term < currentTerm". The sender was deposed, and learns it from the
+        // term of the response (§5.1). Its round must not return, as the details above explain.
         if term < self.term() {
-            // The sender was deposed, and learns it from the term of the response.
-            let stale = Message::AppendEntriesReply {
-                term: self.term(),
-                round: 0,
-                result: AppendResult::Stale,
-            };
-            self.send_durably(from, stale, None);
-            return;
+            return self.reply_to_append(from, 0, AppendResult::Stale, None);
         }
+
+        // The sender leads this term, so a candidate has lost: "If AppendEntries RPC received from
+        // new leader: convert to follower". This also restarts the election timeout (§5.2).
         self.become_follower(now, term, Some(from));
         self.ask_for_recovery(from, true);
-        let compacted = prev_log_index < self.log.first_index().previous();
-        if !compacted && self.log.term(prev_log_index) != Some(prev_log_term) {
+
+        // 2. "Reply false if log doesn't contain an entry at prevLogIndex whose term matches
+        // prevLogTerm". If it does, the two logs are identical up to there (Log Matching, §5.3).
+        let has_previous_entry = self.log.term(prev_log_index) == Some(prev_log_term);
+        // A discarded entry was committed, so every leader has the same one (§5.4.3).
+        let has_discarded_it = prev_log_index < self.log.first_index().previous();
+        if !has_previous_entry && !has_discarded_it {
             // The commit index shows how much this server lacks.
             self.note_commit_index(leader_commit);
-            let refusal = self.conflict_at(prev_log_index);
-            self.send_durably(from, reply(self, refusal), None);
-            return;
+            return self.reply_to_append(from, round, self.conflict_at(prev_log_index), None);
         }
-        let matched = prev_log_index + entries.len() as u64;
+
+        // 3. and 4.
+        let last_new = prev_log_index + entries.len() as u64;
         let is_heartbeat = entries.is_empty();
-        self.merge_entries(matched, entries);
-        self.learn_commit_index(leader_commit, matched);
+        self.merge_entries(last_new, entries);
+        assert!(self.log.last_index() >= last_new, "a follower has the entries that it accepts");
+
+        // 5. Entries after the last new one may be a deposed leader's, and must not be committed.
+        self.learn_commit_index(leader_commit, last_new);
         self.finish_recovery(from);
-        if is_heartbeat {
-            let durable = AppendResult::Matched(matched.min(self.durability.index));
-            self.send_durably(from, reply(self, durable), None);
-        } else {
-            let awaited = self.durability.awaited_for(matched);
-            self.send_durably(from, reply(self, AppendResult::Matched(matched)), awaited);
-        }
+
+        // The leader counts an acknowledgement as a durable copy. So a response either names only
+        // what is durable already, or waits for the disk.
+        let matched = if is_heartbeat { last_new.min(self.durability.index) } else { last_new };
+        let write = self.durability.awaited_for(matched);
+        self.reply_to_append(from, round, AppendResult::Matched(matched), write);
     }
 
-    /// Removes existing entries that conflict with `entries`, and appends the new ones.
-    fn merge_entries(&mut self, matched: LogIndex, entries: Vec<Entry>) {
-        let first_index = self.log.first_index();
-        let has = |e: &&Entry| e.index < first_index || self.log.term(e.index) == Some(e.term);
-        let known = entries.iter().take_while(has).count();
-        let shortened = matched.next().max(self.commit_index.next());
-        if self.has_bug(Bug::ShortAppendTruncates)
-            && !entries.is_empty()
-            && known == entries.len()
-            && shortened <= self.log.last_index()
-        {
-            self.truncate_from(shortened);
+    /// Responds to AppendEntries, once `write` is durable.
+    fn reply_to_append(
+        &mut self,
+        to: NodeId,
+        round: u64,
+        result: AppendResult,
+        write: Option<WriteId>,
+    ) {
+        // A server that has lost a part of its log may count for no commit and no read.
+        let is_uncounted = self.recovery.is_some() && result != AppendResult::Stale;
+        let round = if is_uncounted { UNCOUNTED } else { round };
+        self.send_durably(
+            to,
+            Message::AppendEntriesReply { term: self.term(), round, result },
+            write,
+        );
+    }
+
+    /// Stores `entries`, which end at `last_new` and follow an entry that this log has.
+    fn merge_entries(&mut self, last_new: LogIndex, entries: Vec<Entry>) {
+        let is_known = |entry: &&Entry| {
+            entry.index < self.log.first_index() || self.log.term(entry.index) == Some(entry.term)
+        };
+        let known = entries.iter().take_while(is_known).count();
+
+        // A delayed request brings nothing new. The entries after it must stay, because this server
+        // may have acknowledged them.
+        let Some(first_new) = entries.get(known) else {
+            if self.has_bug(Bug::ShortAppendTruncates) && !entries.is_empty() {
+                let after = last_new.max(self.commit_index).next();
+                if after <= self.log.last_index() {
+                    self.truncate_from(after);
+                }
+            }
             return;
+        };
+
+        // 3. "If an existing entry conflicts with a new one (same index but different terms),
+        // delete the existing entry and all that follow it". The leader lacks them, so they were
+        // never committed (Leader Completeness, §5.4).
+        let has_conflict = first_new.index <= self.log.last_index();
+        if has_conflict {
+            self.truncate_from(first_new.index);
         }
-        let Some(first) = entries.get(known) else { return };
-        if first.index <= self.log.last_index() {
-            self.truncate_from(first.index);
-        }
+
+        // 4. "Append any new entries not already in the log".
         for entry in entries.into_iter().skip(known) {
             self.append(entry);
         }
@@ -470,6 +537,7 @@ fn send_entries(
             *sent = true;
             false
         }
+        // The leader expects success, and sends further entries without waiting for it.
         (State::Replicate(in_flight), Some(last)) => {
             in_flight.push(now, last, bytes);
             progress.next_index = last.next();

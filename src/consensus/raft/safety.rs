@@ -75,28 +75,41 @@ use kvraft_types::{Instant, LogIndex, NodeId};
 
 /// Commits.
 impl Raft {
-    /// Advances the commit index, if a quorum has further entries and the rule allows it (figure 2,
-    /// last rule for leaders).
+    /// "If there exists an N such that N > commitIndex, a majority of matchIndex\[i\] ≥ N, and
+    /// log\[N\].term == currentTerm: set commitIndex = N" (figure 2).
     pub(super) fn advance_commit(&mut self, now: Instant) {
         let Some(leader) = self.leading() else { return };
         let durable_on = |id: NodeId| match leader.progress.get(&id) {
             Some(progress) => progress.counted_index.unwrap_or(progress.match_index),
+            // The leader's own copy counts only once a crash cannot remove it.
             None if id == self.id() => self.durability.index,
             None => LogIndex(0),
         };
-        let reached = quorum::reached(self.log.configuration(), durable_on);
-        let own = self.log.term(reached) == Some(self.term()) || self.has_bug(Bug::CommitOldTerm);
-        if reached > self.commit_index && own {
-            self.commit_up_to(reached);
-            self.schedule_commit_notices(now);
-            self.start_round(now);
-            self.advance_membership_change(now);
+        // This is N: every later leader needs the vote of a server that has this entry.
+        let on_a_majority = quorum::reached(self.log.configuration(), durable_on);
+        if on_a_majority <= self.commit_index {
+            return;
         }
+
+        // A later leader can still overwrite an entry of an earlier term, even if a majority has it
+        // (§5.4.2, figure 8). Terms never decrease along a log, so no smaller N would do either.
+        let is_of_this_term = self.log.term(on_a_majority) == Some(self.term());
+        if !is_of_this_term && !self.has_bug(Bug::CommitOldTerm) {
+            return;
+        }
+
+        self.commit_up_to(on_a_majority);
+        self.schedule_commit_notices(now);
+        // Reads and membership changes wait for the first commit of a term.
+        self.start_round(now);
+        self.advance_membership_change(now);
     }
 
     /// Commits all entries up to `index`.
     pub(super) fn commit_up_to(&mut self, index: LogIndex) {
+        // A commit is final, so a delayed message with an older index changes nothing.
         if index > self.commit_index {
+            assert!(index <= self.log.last_index(), "committed entries are in the log");
             self.commit_index = index;
             self.apply_committed();
         }
@@ -131,7 +144,8 @@ pub(super) fn assert_state(raft: &Raft) {
 
 /// Checks the invariants of a step.
 pub(super) fn assert_step(before: &Checkpoint, raft: &Raft) {
-    let (term, vote) = (raft.term(), raft.hard_state.voted_for);
+    let term = raft.term();
+    let vote = raft.hard_state.voted_for;
     assert!(term >= before.term, "terms never go back");
     assert!(raft.commit_index >= before.commit_index, "the commit index never decreases");
     assert!(raft.applying.applied >= before.applied_index);

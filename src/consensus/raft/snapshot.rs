@@ -1,3 +1,5 @@
+// Why this file is long: it is one chapter, which a student reads from top to bottom.
+
 //! Log compaction with snapshots (§7; dissertation chapter 5).
 //!
 //! # Problem
@@ -144,7 +146,8 @@ impl SnapshotSend {
     /// Handles the follower's report that it has stored `bytes`.
     fn acknowledge(&mut self, now: Instant, bytes: u64) {
         if self.bytes < bytes && bytes <= self.next {
-            (self.bytes, self.since) = (bytes, now);
+            self.bytes = bytes;
+            self.since = now;
             self.window = (self.window + 1).min(MAX_WINDOW);
         } else if bytes != self.bytes || self.window > 1 {
             // An unchanged position reports a gap, and only the first such report counts. The
@@ -192,6 +195,7 @@ impl Raft {
         if index <= self.log.snapshot().index {
             return;
         }
+        // The covered entries stay until the mark is durable, or a crash would leave a gap (§7).
         let mark = self.log.cover(index);
         let draft = self.draft();
         draft.snapshot = Some(mark);
@@ -205,8 +209,8 @@ impl Raft {
     pub(super) fn compact(&mut self, now: Instant, seq: WriteId) {
         while let Some((_, to)) = self.compactions.pop_front_if(|(after, _)| *after <= seq) {
             let limit = self.longest_election_timeout();
-            let followers = self.leading().into_iter().flat_map(|l| l.progress.values());
-            let needed = followers.filter(|it| it.is_catching_up(now, limit));
+            let followers = self.leading().into_iter().flat_map(|leader| leader.progress.values());
+            let needed = followers.filter(|progress| progress.is_catching_up(now, limit));
             let needed = needed.map(Progress::covered).min().unwrap_or(to);
             self.discard_up_to(to.min(needed));
         }
@@ -215,7 +219,7 @@ impl Raft {
     /// Discards the entries up to `to`, except those after a snapshot that is being sent: the
     /// follower will need them next.
     pub(super) fn discard_up_to(&mut self, to: LogIndex) {
-        let sending = self.leading().into_iter().flat_map(|l| l.progress.values());
+        let sending = self.leading().into_iter().flat_map(|leader| leader.progress.values());
         let needed = sending.filter_map(Progress::snapshot).min().unwrap_or(to);
         let to = to.min(needed);
         // After a reset the log in memory has none of these entries, but its files may.
@@ -235,6 +239,7 @@ impl Raft {
         let Raft { role: RoleState::Leader(leader), log, .. } = self else { return };
         let Some(progress) = leader.progress.get_mut(&id) else { return };
         let SnapshotMetadata { index, term, .. } = *log.snapshot();
+        // A transfer to a dead follower would keep the snapshot and the log from being removed.
         if progress.last_heard.is_none_or(|heard| now.since(heard) > response_timeout) {
             return;
         }
@@ -344,8 +349,12 @@ impl Raft {
         index: LogIndex,
         result: SnapshotResult,
     ) {
-        let (own_term, timeout) = (self.term(), self.adaptive.response_timeout(from));
-        let Some(leader) = self.leading_mut().filter(|_| term == own_term) else { return };
+        // Since an earlier term, another leader may have changed the follower's log.
+        if term != self.term() {
+            return;
+        }
+        let timeout = self.adaptive.response_timeout(from);
+        let Some(leader) = self.leading_mut() else { return };
         let Some(progress) = leader.progress.get_mut(&from) else { return };
         progress.last_heard = Some(now);
         match result {
@@ -355,10 +364,10 @@ impl Raft {
                 self.replicate_to(now, from);
             }
             SnapshotResult::Received { bytes } => {
-                let persists = self.config.bugs.is(RepairBug::RejectedSnapshotResent);
-                if let Some(sending) = self.sending(from).filter(|it| it.index == index) {
+                let never_starts_over = self.config.bugs.is(RepairBug::RejectedSnapshotResent);
+                if let Some(sending) = self.sending(from).filter(|sending| sending.index == index) {
                     match bytes {
-                        0 if !persists => sending.start_over(now),
+                        0 if !never_starts_over => sending.start_over(now),
                         _ => sending.acknowledge(now, bytes),
                     }
                     self.read_chunk(from);
@@ -383,21 +392,22 @@ impl Raft {
         else {
             return;
         };
+        // The sender was deposed, and learns it from the term of the response (figure 13, step 1).
         if term < self.term() {
-            // The sender was deposed, and learns it from the term of the response.
             self.reply_received(from, index, 0);
             return;
         }
         self.become_follower(now, term, Some(from));
         // All entries that a snapshot covers are committed.
         self.note_commit_index(index);
-        let has_it = self.log.term(index) == Some(snapshot_term);
-        if index <= self.commit_index && !self.has_bug(Bug::OldSnapshotInstalled) || has_it {
+        // A log with the snapshot's last entry has all the others too (Log Matching, figure 3).
+        let has_last_entry = self.log.term(index) == Some(snapshot_term);
+        if has_last_entry || self.is_outdated(index) {
             self.commit_up_to(index);
-            self.reply_installed(from, index);
+            self.reply_installed(from, index, self.durability.awaited_for(index));
             return;
         }
-        self.receiving.take_if(|it| !it.transfer.is_of(from, index, snapshot_term));
+        self.receiving.take_if(|receiving| !receiving.transfer.is_of(from, index, snapshot_term));
         let transfer = SnapshotTransfer::new(from, index, snapshot_term);
         let receiving = self.receiving.get_or_insert(SnapshotReceive { transfer, writing: 0 });
         let chunk = SnapshotChunk { data, done };
@@ -413,24 +423,33 @@ impl Raft {
         self.effect(Effect::WriteSnapshot { index, term: snapshot_term, offset, chunk });
     }
 
+    /// Returns true if a snapshot up to `index` has arrived too late. Installing it would undo
+    /// entries that this server has applied and acknowledged.
+    fn is_outdated(&self, index: LogIndex) -> bool {
+        if self.has_bug(Bug::OldSnapshotInstalled) {
+            return false;
+        }
+        index <= self.commit_index
+    }
+
     fn reply_received(&mut self, to: NodeId, snapshot_index: LogIndex, bytes: u64) {
         let result = SnapshotResult::Received { bytes };
         let term = self.term();
         self.send_durably(to, Message::InstallSnapshotReply { term, snapshot_index, result }, None);
     }
 
-    /// Reports to the leader that all entries up to the snapshot's index are present, once they are
-    /// on disk.
-    fn reply_installed(&mut self, to: NodeId, snapshot_index: LogIndex) {
-        let (term, result) = (self.term(), SnapshotResult::Installed);
-        let awaited = self.durability.awaited_for(snapshot_index);
-        let reply = Message::InstallSnapshotReply { term, snapshot_index, result };
-        self.send_durably(to, reply, awaited);
+    /// Reports to the leader that all entries up to the snapshot's index are present, once `write`
+    /// is durable.
+    fn reply_installed(&mut self, to: NodeId, snapshot_index: LogIndex, write: Option<WriteId>) {
+        let result = SnapshotResult::Installed;
+        let reply = Message::InstallSnapshotReply { term: self.term(), snapshot_index, result };
+        self.send_durably(to, reply, write);
     }
 
     /// Handles the completion of a chunk's write.
     pub(super) fn snapshot_written(&mut self, index: LogIndex, bytes: u64) {
-        let Some(receiving) = self.receiving.as_mut().filter(|it| it.transfer.index == index)
+        let Some(receiving) =
+            self.receiving.as_mut().filter(|receiving| receiving.transfer.index == index)
         else {
             return;
         };
@@ -445,7 +464,9 @@ impl Raft {
 
     /// Handles a snapshot that is damaged or found no space: the leader must start over.
     pub(super) fn snapshot_rejected(&mut self, index: LogIndex) {
-        if let Some(receiving) = self.receiving.take_if(|it| it.transfer.index == index) {
+        if let Some(receiving) =
+            self.receiving.take_if(|receiving| receiving.transfer.index == index)
+        {
             self.reply_received(receiving.transfer.from, index, 0);
         }
     }
@@ -453,20 +474,29 @@ impl Raft {
     /// Installs a complete, verified and durable snapshot: resets the state machine, and continues
     /// the log after the snapshot (figure 13, steps 5–8).
     pub(super) fn snapshot_received(&mut self, mark: SnapshotMetadata) {
-        let expected = |it: &SnapshotTransfer| (it.index, it.term) == (mark.index, mark.term);
-        let Some(done) = self.receiving.take_if(|it| expected(&it.transfer)) else { return };
-        let SnapshotTransfer { from, index, .. } = done.transfer;
-        if index <= self.commit_index && !self.has_bug(Bug::OldSnapshotInstalled) {
-            self.reply_installed(from, index);
+        let SnapshotMetadata { index, term, .. } = mark;
+        let is_expected = |SnapshotReceive { transfer, .. }: &mut SnapshotReceive| {
+            transfer.index == index && transfer.term == term
+        };
+        let Some(received) = self.receiving.take_if(is_expected) else { return };
+        let from = received.transfer.from;
+        // The entries may have arrived in another way while the chunks were written.
+        if self.is_outdated(index) {
+            self.reply_installed(from, index, self.durability.awaited_for(index));
             return;
         }
-        let continues = self.log.term(index) == Some(mark.term)
-            || self.has_bug(Bug::SnapshotKeepsSuffix) && index <= self.log.last_index();
+
+        // If the log has another entry at this index, then the entries after it are a deposed
+        // leader's too, and do not continue the snapshot (figure 13, steps 6 and 7).
+        let mut keeps_log = self.log.term(index) == Some(term);
+        if self.has_bug(Bug::SnapshotKeepsSuffix) && index <= self.log.last_index() {
+            keeps_log = true;
+        }
         let draft = self.draft();
         draft.snapshot = Some(mark.clone());
-        draft.discard_log = !continues;
+        draft.discard_log = !keeps_log;
         let seq = draft.seq;
-        if continues {
+        if keeps_log {
             self.log.cover(index);
         } else {
             // Until the mark is durable, only the committed entries of the old log count as
@@ -478,13 +508,7 @@ impl Raft {
         self.applying = ApplyProgress::starting_from(index);
         self.compactions.push_back((seq, index));
         self.effect(Effect::InstallSnapshot { index });
-        self.reply_installed_after(from, index, seq);
+        self.reply_installed(from, index, Some(seq));
         self.apply_committed();
-    }
-
-    fn reply_installed_after(&mut self, to: NodeId, snapshot_index: LogIndex, seq: WriteId) {
-        let (term, result) = (self.term(), SnapshotResult::Installed);
-        let reply = Message::InstallSnapshotReply { term, snapshot_index, result };
-        self.send_durably(to, reply, Some(seq));
     }
 }

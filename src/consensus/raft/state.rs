@@ -186,8 +186,8 @@ impl Consensus for Raft {
         let mut random = Random::from_seed(config.seed);
         let drawn_timeout = random.duration(config.election_timeout.clone());
         let deadline = now + drawn_timeout;
-        // Before its restart this server may have granted a lease that is still valid: see `reads`.
-        let loyal = config.lease.map_or_else(Default::default, |_| config.election_timeout.start);
+        // Before its restart this server may have granted a lease that still holds (`read_index`).
+        let loyalty = config.lease.map_or_else(Default::default, |_| config.election_timeout.start);
         let mut raft = Raft {
             random,
             hard_state,
@@ -197,7 +197,7 @@ impl Consensus for Raft {
             durability: Durability::recover(log.last_index()),
             log,
             role: RoleState::Follower { leader: None, deadline },
-            loyal_until: now + loyal,
+            loyal_until: now + loyalty,
             drawn_timeout,
             adaptive: Box::new(Adaptive::new(now, &config, false)),
             forwarded_reads: ForwardedReads::new(config.seed),
@@ -416,9 +416,12 @@ impl Raft {
         self.measure(now);
         let has_timed_out = self.election_due().is_some_and(|due| now >= due);
         match &self.role {
+            // "If election timeout elapses without receiving AppendEntries RPC from current leader
+            // or granting vote to candidate: convert to candidate" (figure 2), after a pre-vote.
             RoleState::Follower { .. } if has_timed_out && self.may_campaign() => {
                 self.start_pre_vote(now);
             }
+            // "If election timeout elapses: start new election" (figure 2).
             RoleState::PreCandidate { .. } | RoleState::Candidate { .. } if has_timed_out => {
                 self.election_timed_out(now);
             }
@@ -454,6 +457,7 @@ impl Raft {
     }
 
     /// Sends a message once the current hard state, and the write `also` if given, are durable.
+    /// Persistent state is "updated on stable storage before responding to RPCs" (figure 2).
     pub(super) fn send_durably(&mut self, to: NodeId, message: Message, also: Option<WriteId>) {
         let after = also.unwrap_or_default().max(self.durability.hard_state);
         let after = (after > self.durability.done).then_some(after);
@@ -466,6 +470,7 @@ impl Raft {
 
     /// Sets term and vote, and writes them as one record.
     pub(super) fn set_hard_state(&mut self, mut hard_state: HardState) {
+        assert!(hard_state.term >= self.term(), "currentTerm increases monotonically (figure 2)");
         if self.recovery.is_some() {
             hard_state.voted_for = Some(UNKNOWN_VOTE);
         }

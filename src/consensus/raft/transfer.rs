@@ -52,7 +52,7 @@ use serde::{Deserialize, Serialize};
 
 use super::message::Message;
 use super::state::{Raft, RoleState};
-use crate::{Proposal, Refusal};
+use crate::{Consensus, Proposal, Refusal};
 use kvraft_known_bugs::Bug;
 use kvraft_types::{Instant, NodeId, RequestId, Term};
 
@@ -95,7 +95,6 @@ impl Raft {
 
     fn transfer_target(&self, now: Instant, to: Option<NodeId>) -> Result<NodeId, Refusal> {
         let Some(leader) = self.leading() else {
-            use crate::Consensus;
             return Err(Refusal::NotLeader { leader: self.leader() });
         };
         if leader.transfer.is_some() {
@@ -146,33 +145,39 @@ impl Raft {
         to: NodeId,
         timeout: Duration,
     ) {
+        assert_ne!(to, self.id(), "a leader is never its own successor");
         let deadline = now + timeout;
         let Some(leader) = self.leading_mut() else { return };
         assert!(leader.transfer.is_none(), "a second transfer would drop the held commands");
-        let (held, held_bytes) = (Vec::new(), 0);
-        leader.transfer = Some(Transfer { to, ticket, deadline, held, held_bytes });
+        leader.transfer = Some(Transfer { to, ticket, deadline, held: Vec::new(), held_bytes: 0 });
         self.maybe_send_timeout_now(to);
         self.replicate_to(now, to);
     }
 
     /// Sends TimeoutNow to `id`, if it is the target and has all entries.
     pub(super) fn maybe_send_timeout_now(&mut self, id: NodeId) {
-        let (term, last) = (self.term(), self.log.last_index());
-        let regardless = self.has_bug(Bug::TransferToLagging);
-        let Some(leader) = self.leading_mut() else { return };
-        let is_successor = leader.transfer.as_ref().is_some_and(|transfer| transfer.to == id);
-        let has_all = leader.progress.get(&id).is_some_and(|p| p.match_index == last);
-        if is_successor && (has_all || regardless) {
-            // Loyal servers will vote for the target, so their loyalty no longer protects a read.
-            leader.reads.forfeit_lease();
-            self.send(id, Message::TimeoutNow { term });
+        let Raft { role: RoleState::Leader(leader), log, config, .. } = self else { return };
+        if leader.transfer.as_ref().is_none_or(|transfer| transfer.to != id) {
+            return;
         }
+        // The voters would refuse a target that lacks entries (§5.4.1).
+        let progress = leader.progress.get(&id);
+        let has_all_entries = progress.is_some_and(|peer| peer.match_index == log.last_index());
+        if !has_all_entries && !config.bugs.is(Bug::TransferToLagging) {
+            return;
+        }
+        // Loyal servers will vote for the target, so their loyalty no longer protects a read.
+        leader.reads.forfeit_lease();
+        self.send(id, Message::TimeoutNow { term: self.term() });
     }
 
     /// Repeats TimeoutNow, or gives up. Called with each heartbeat.
     pub(super) fn maintain_transfer(&mut self, now: Instant) {
-        let Some(transfer) = self.leading().and_then(|it| it.transfer.as_ref()) else { return };
-        let (to, is_handover) = (transfer.to, transfer.ticket.is_none());
+        let Some(transfer) = self.leading().and_then(|leader| leader.transfer.as_ref()) else {
+            return;
+        };
+        let to = transfer.to;
+        let is_handover = transfer.ticket.is_none();
         let responds = self.responds(now, to);
         // Commands wait meanwhile, so only a target that responds gets the time by which the
         // timeouts have grown.
@@ -199,7 +204,9 @@ impl Raft {
 
     /// Continues as the leader, with the commands that were held back.
     fn cancel_transfer(&mut self, now: Instant) {
-        let Some(transfer) = self.leading_mut().and_then(|it| it.transfer.take()) else { return };
+        let Some(transfer) = self.leading_mut().and_then(|leader| leader.transfer.take()) else {
+            return;
+        };
         if let Some(ticket) = transfer.ticket {
             self.refuse(ticket, Refusal::TransferFailed { to: transfer.to });
         }
@@ -217,7 +224,6 @@ impl Raft {
 
     /// Starts an election on request of the leader.
     pub(super) fn timeout_now(&mut self, now: Instant, from: NodeId, term: Term) {
-        use crate::Consensus;
         // This election overrides the voters' loyalty, on which a leader's lease relies. So only
         // the current leader may ask for it, which has given up its lease.
         if term == self.term() && self.leader() == Some(from) {
