@@ -58,9 +58,11 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
         log: SegmentLog<D>,
         recovered: Recovered,
     ) -> Result<Self, LogError> {
-        let (now, options) = (cx.now, cx.options.clone());
+        let now = cx.now;
+        let options = cx.options.clone();
         let core = C::recover(now, options.consensus.clone(), persisted_state(recovered)?);
-        (cx.configuration, cx.room) = (core.status().configuration, log.room());
+        cx.configuration = core.status().configuration;
+        cx.room = log.room();
         cx.outputs.push(Output::Configuration(cx.configuration.clone()));
         let Config { seed, heartbeat_interval, .. } = options.consensus;
         let mut snapshots =
@@ -142,6 +144,7 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
         self.cx.now = now;
         self.apply();
         self.run_core();
+        // All writes of a turn become one batch, so they share a disk write and a message.
         self.collect_proposals();
         self.driver.propose(&mut self.cx);
         self.run_core();
@@ -159,10 +162,15 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
         if self.cx.wanted_room > 0 {
             self.log.expect(std::mem::take(&mut self.cx.wanted_room));
         }
+        // The disk starts last, so that one sync covers all that this turn has appended.
         self.log.flush();
         self.cx.room = self.log.room();
         self.backlog.end_turn(now);
-        self.cx.failure.take().map_or_else(|| Ok(std::mem::take(&mut self.cx.outputs)), Err)
+        // After a failure nothing leaves the node, because it may rest on data that is lost.
+        if let Some(failure) = self.cx.failure.take() {
+            return Err(failure);
+        }
+        Ok(std::mem::take(&mut self.cx.outputs))
     }
 
     pub fn next_deadline(&self) -> Option<Instant> {

@@ -29,17 +29,17 @@ impl<C: Consensus> CoreDriver<C> {
     }
 
     pub fn step(&mut self, cx: &mut Context<C>, input: Input<C>) -> Vec<Effect<C>> {
-        self.recorder.iter_mut().for_each(|it| it.before(&self.core, cx.now, &input));
+        self.recorder.iter_mut().for_each(|recorder| recorder.before(&self.core, cx.now, &input));
         let before = self.core.checkpoint();
         let effects = self.core.step(cx.now, input);
         self.core.assert_invariants(&before);
-        self.recorder.iter_mut().for_each(|it| it.after(&effects));
+        self.recorder.iter_mut().for_each(|recorder| recorder.after(&effects));
         publish_view(cx, &self.core);
         effects
     }
 
     pub fn next_deadline(&self) -> Option<Instant> {
-        self.signed.front().map(|it| it.0).into_iter().chain(self.core.next_deadline()).min()
+        self.signed.front().map(|(due, ..)| *due).into_iter().chain(self.core.next_deadline()).min()
     }
 
     /// Returns true if a peer's message is to be handled. Fails if no correct member sends it.
@@ -61,7 +61,7 @@ impl<C: Consensus> CoreDriver<C> {
     pub fn propose(&self, cx: &mut Context<C>) {
         let mut batch = std::mem::take(&mut cx.proposals);
         if let Some(signer) = &self.signer {
-            let commands: Vec<_> = batch.iter().map(|it| &it.command).collect();
+            let commands: Vec<_> = batch.iter().map(|proposal| &proposal.command).collect();
             for at in signer.find_forged(&self.core, &commands).into_iter().rev() {
                 let refusal = invalid("the signature of the write is invalid");
                 cx.finish(batch.remove(at).ticket, refusal);
@@ -90,7 +90,7 @@ impl<C: Consensus> CoreDriver<C> {
             }
             Some(signer) => {
                 let (due, messages) = (cx.now + signer.delay(), signer.outgoing(to, message));
-                self.signed.extend(messages.into_iter().map(|it| (due, to, it)));
+                self.signed.extend(messages.into_iter().map(|message| (due, to, message)));
             }
             None if to == cx.id && cx.capabilities().signatures => {}
             None => cx.send(to, PeerMessage::Consensus(message)),
@@ -98,13 +98,14 @@ impl<C: Consensus> CoreDriver<C> {
     }
 
     pub fn send_signed(&mut self, cx: &mut Context<C>) {
-        while let Some((_, to, message)) = self.signed.pop_front_if(|it| it.0 <= cx.now) {
+        while let Some((_, to, message)) = self.signed.pop_front_if(|(due, ..)| *due <= cx.now) {
             cx.send(to, PeerMessage::Consensus(message));
         }
     }
 }
 
 fn publish_view<C: Consensus>(cx: &mut Context<C>, core: &C) {
-    (cx.leader, cx.proposal_target) = (core.leader(), core.proposal_target());
+    cx.leader = core.leader();
+    cx.proposal_target = core.proposal_target();
     cx.term = core.checkpoint().term;
 }

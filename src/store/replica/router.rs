@@ -57,16 +57,19 @@ impl Router {
         is_disk_full: impl FnOnce() -> bool,
     ) {
         let origin = pending.origin;
+        // A retry of an applied write gets the first result, and needs no new entry (paper §8).
         if let Request::Write { command } = &pending.request
             && let Some(outcome) = cx.state.saved_outcome(command)
         {
             return cx.answer(origin, Response::Written(outcome));
         }
+        // Once a write is in the log it cannot be taken back, so all limits are checked before.
         if let Err(response) = admit(cx, &mut self.quota, &mut pending, is_disk_full) {
             return cx.answer(origin, response);
         }
         let handler = cx.handler_of(&pending.request);
         match (origin, &pending.request) {
+            // The sender has an outdated leader. It learns the new one, and decides what to repeat.
             (Origin::Peer { .. }, _) if handler != Some(cx.id) => {
                 cx.answer(origin, no_leader(handler))
             }
@@ -92,19 +95,20 @@ impl Router {
         request_id: RequestId,
         response: Response,
     ) {
-        let Some(pending) = cx.pending.get(request_id) else { return };
         use RefusalReason::{NoLeader, Repairing, Stopping, TimedOut};
-        // A refused request certainly has no effect, so it may be sent again.
+        let Some(pending) = cx.pending.get(request_id) else { return };
+        // Only a refused request may be sent again, because it certainly has no effect.
         let is_stepping_down = matches!(
             response,
             Response::Refused { why: NoLeader { .. } | Stopping | Repairing, .. }
         );
         let has_successor = cx.handler_of(&pending.request) != Some(from);
         let was_lost = matches!(response, Response::Refused { why: TimedOut, .. });
+        let has_time_left = cx.now < pending.deadline;
         if is_stepping_down && !has_successor && cx.capabilities().stable_leader {
             // The request waits here, and the next change of the leader dispatches it.
             cx.pending.restart(request_id);
-        } else if is_stepping_down && has_successor || was_lost && cx.now < pending.deadline {
+        } else if (is_stepping_down && has_successor) || (was_lost && has_time_left) {
             if let Some(request_id) = cx.pending.restart(request_id) {
                 self.dispatch(cx, request_id);
             }
@@ -117,13 +121,15 @@ impl Router {
     pub fn expire(&mut self, cx: &mut Context<impl Consensus>) {
         for request_id in cx.pending.expired(cx.now) {
             let Some(pending) = cx.pending.remove(request_id) else { continue };
-            match cx.capabilities().stable_leader {
-                true if pending.stage == Stage::Waiting && self.result_window.holds(request_id) => {
-                    cx.answer(pending.origin, ResultWindow::refusal())
-                }
-                true => cx.answer(pending.origin, pending.timed_out()),
-                false => cx.answer(pending.origin, timed_out(&pending)),
-            }
+            // A write that has left this node may still commit, so its outcome is unknown.
+            let response = if !cx.capabilities().stable_leader {
+                timed_out(&pending)
+            } else if pending.stage == Stage::Waiting && self.result_window.holds(request_id) {
+                ResultWindow::refusal()
+            } else {
+                pending.timed_out()
+            };
+            cx.answer(pending.origin, response);
         }
         self.admin.expire(cx);
     }
@@ -141,6 +147,7 @@ impl Router {
         }
         cx.counters.proposals_accepted += 1;
         self.lessor.accepted(request_id, index);
+        // An index alone does not identify the entry, because another leader may replace it.
         cx.pending.advance(request_id, Stage::Proposed { index, term });
     }
 
@@ -185,7 +192,7 @@ impl Router {
     /// Passes a waiting request to the core or to the member that accepts it, if one is known.
     pub fn dispatch(&mut self, cx: &mut Context<impl Consensus>, request_id: RequestId) {
         let Some(pending) = cx.pending.get(request_id) else { return };
-        let forwarded = matches!(pending.origin, Origin::Peer { .. });
+        let is_forwarded = matches!(pending.origin, Origin::Peer { .. });
         match (cx.handler_of(&pending.request), &pending.request) {
             // The core asks the leader, local or remote, which index this replica must have
             // applied.
@@ -198,7 +205,9 @@ impl Router {
                 cx.inputs.push_back(Input::Read { ticket: request_id });
             }
             (Some(id), Request::Write { command }) if id == cx.id => {
-                let (command, revokes) = (command.clone(), pending.revokes);
+                let command = command.clone();
+                let revokes = pending.revokes;
+                // A retry waits for the entry of its first attempt, instead of doubling the load.
                 if let Some((index, term)) = cx.pending.unapplied.find(&command) {
                     cx.counters.retries_waiting += 1;
                     cx.pending.advance(request_id, Stage::Proposed { index, term });
@@ -215,8 +224,8 @@ impl Router {
                 self.membership.begin(cx, &mut self.admin, request_id, &change);
             }
             // Two nodes that take each other for the leader would pass a request back and forth.
-            (Some(to), _) if !forwarded => self.forward(cx, request_id, to),
-            (leader, _) if forwarded => cx.finish(request_id, no_leader(leader)),
+            (Some(to), _) if !is_forwarded => self.forward(cx, request_id, to),
+            (leader, _) if is_forwarded => cx.finish(request_id, no_leader(leader)),
             (_, _) => cx.pending.advance(request_id, Stage::Waiting),
         }
     }
@@ -341,14 +350,18 @@ impl Router {
         result: Option<EntryResult>,
     ) {
         let Entry { index, term, .. } = *entry;
+        assert!(index <= cx.state.index(), "a write is answered only after it is applied");
         if let (Payload::Command(command), Some(result)) = (&entry.payload, &result) {
             self.lessor.applied(cx, (index, term), command, result.outcome());
         }
         cx.pending.unapplied.applied(index);
         for (proposed_in, request_id) in cx.pending.proposed_at(index) {
             let enlisted = self.admin.enlisting.remove(&request_id);
+            // Entries with the same index and term are the same entry (Log Matching, figure 3). Only
+            // now is the write on a majority of disks, so only now is it acknowledged.
+            let is_own_entry = proposed_in == term;
             match &result {
-                Some(result) if proposed_in == term => {
+                Some(result) if is_own_entry => {
                     let Some(pending) = cx.pending.get(request_id) else { continue };
                     if cx.samples.commits.len() < MAX_SAMPLES {
                         cx.samples.commits.push(cx.now.since(pending.arrived));
@@ -357,7 +370,8 @@ impl Router {
                         &pending.request,
                         Request::Write { command } if Envelope::is_present(command)
                     );
-                    let response = match (enlisted, result.outcome().map(|it| &it.effect)) {
+                    let response = match (enlisted, result.outcome().map(|outcome| &outcome.effect))
+                    {
                         (None, _) => Response::Written(result.encode(index, had_envelope)),
                         (Some(node), Some(OperationResult::Enlisted)) => {
                             Response::Member(MemberResult::Done { node })

@@ -165,7 +165,7 @@ impl LogWriter {
             first_index: metadata.first_index().max(tail.first_readable),
             last_index: tail.last_index,
             segments: segments.len() as u64,
-            disk_bytes: segments.values().map(|it| it.length).chain(self.next).sum(),
+            disk_bytes: segments.values().map(|segment| segment.length).chain(self.next).sum(),
             pending_bytes: self.queue_bytes + self.active.as_ref().map_or(0, IoChain::group_bytes),
             full,
             full_reason: self.counts.full_reason.clone().filter(|_| full),
@@ -209,19 +209,18 @@ impl LogWriter {
                 chain.wait(io.now + RETRY_AFTER);
                 self.counts.full_reason = Some(error.to_string());
             }
-            Err(error)
-                if error.kind == DiskErrorKind::SyncFailed
-                    && self.options.bugs.is(Bug::SyncRetried) =>
-            {
-                // Reintroduced bug, common before "fsyncgate": the second sync succeeds and syncs
-                // nothing.
+            // After a failed sync the kernel may have dropped the data, and a second sync would
+            // succeed without it ("fsyncgate"). So every other error stops the node.
+            Err(error) => {
+                let is_sync = error.kind == DiskErrorKind::SyncFailed;
+                if !(is_sync && self.options.bugs.is(Bug::SyncRetried)) {
+                    return Err(error.into());
+                }
                 if let Some(file) = chain.operation().and_then(Operation::file) {
-                    let file = file.to_owned();
-                    chain.replace(Operation::Sync { file });
+                    chain.replace(Operation::Sync { file: file.to_owned() });
                 }
                 chain.wait(io.now + RETRY_AFTER);
             }
-            Err(error) => return Err(error.into()),
         }
         Ok(())
     }
@@ -229,6 +228,7 @@ impl LogWriter {
     /// Starts every write that can be started.
     pub fn start_writing(&mut self, io: &mut LogIo<impl Disk>) {
         self.allocate_ahead(io);
+        // Writes that arrive meanwhile collect in the queue, and share the next sync.
         if self.active.is_some() {
             return;
         }
@@ -271,14 +271,10 @@ impl LogWriter {
         }
         let first = self.queue.front().map(|first| first.bytes);
         let waiting = first.max(self.expected.take()).filter(|bytes| !self.fits_here(*bytes));
-        let left = self
-            .contents
-            .current
-            .capacity
-            .saturating_sub(self.contents.current.offset + self.queue_bytes);
+        let ActiveSegment { capacity, offset, version, .. } = self.contents.current;
+        let left = capacity.saturating_sub(offset + self.queue_bytes);
         let ahead = self.largest_write * LARGE_WRITES_AHEAD;
-        let runs_out = left <= ahead.max(self.contents.current.capacity / 2)
-            || self.contents.current.version < VERSION;
+        let runs_out = left <= ahead.max(capacity / 2) || version < VERSION;
         let usual = self.options.segment_bytes;
         let needed = self.next_size(waiting.unwrap_or(0));
         let wanted = needed.max(usual).max(self.next_size(ahead).min(2 * usual));
@@ -310,8 +306,11 @@ impl LogWriter {
         let summary = Some(self.contents.metadata.summary());
         let mut group =
             GroupEncoder::begin(&mut buffer, salt, self.contents.current.offset, summary);
-        let (mut seq, mut persists, mut opening_changed) = (WriteId(0), 0, false);
+        let mut seq = WriteId(0);
+        let mut persists = 0;
+        let mut opening_changed = false;
         let mut mark = None;
+        // A write is never divided, so the first one goes in whatever its size.
         while self.queue.front().is_some_and(|next| persists == 0 || next.bytes <= budget)
             && let Some(pending) = self.queue.pop_front()
         {
@@ -352,6 +351,7 @@ impl LogWriter {
     /// of the zeros written earlier, also writes new zeros behind it. A write over zeros changes no
     /// metadata, so most syncs only have to write data.
     fn write_group(&mut self, io: &mut LogIo<impl Disk>, group: Bytes, purpose: Purpose) {
+        assert!(self.active.is_none(), "a group is written only after the last one is durable");
         let segment = &mut self.contents.current;
         let mut operations = Vec::with_capacity(2);
         let end = segment.offset + group.len() as u64;
@@ -434,6 +434,7 @@ impl LogWriter {
                 self.counts.group_bytes += bytes;
                 self.counts.persists += persists;
                 self.contents.durable_mark = mark.unwrap_or(self.contents.durable_mark);
+                // The sync has returned. Only now may the core count these writes (figure 2).
                 if !self.options.bugs.is(Bug::AckBeforeDisk) {
                     io.events.push(LogEvent::Durable(seq));
                 }
@@ -448,10 +449,9 @@ impl LogWriter {
                 if let Some(old) = self.contents.segments.get_mut(&self.contents.current.sequence) {
                     old.end = self.contents.current.offset;
                 }
-                let (name, length) = (segment.name.clone(), segment.capacity);
-                self.contents
-                    .segments
-                    .insert(segment.sequence, SegmentFile { name, length, end: 0 });
+                let file =
+                    SegmentFile { name: segment.name.clone(), length: segment.capacity, end: 0 };
+                self.contents.segments.insert(segment.sequence, file);
                 self.data_end = segment.offset;
                 self.contents.current = segment;
                 self.segment_changes += 1;

@@ -29,6 +29,7 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
         let Self { cx, router, log, driver, .. } = self;
         match effect {
             Effect::Persist(persist) => self.persist(persist),
+            // A vote or an acknowledgement is a promise that must survive a crash (figure 2).
             Effect::Send { to, message, after: Some(seq) } => driver.hold(seq, to, message),
             Effect::Send { to, message, after: None } => driver.send(cx, to, message),
             Effect::Apply { entries, .. } => {
@@ -81,11 +82,10 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
         if cx.capabilities().log_matching {
             cx.pending.unapplied.log_changes(&persist);
         }
-        let changes = |entry: &Entry| matches!(entry.payload, Payload::Configuration(_));
-        if persist.truncate_from.is_some()
-            || persist.snapshot.is_some()
-            || persist.entries.iter().any(changes)
-        {
+        // A configuration holds from its append until its removal, committed or not (paper §6).
+        let is_configuration = |entry: &Entry| matches!(entry.payload, Payload::Configuration(_));
+        let may_remove_one = persist.truncate_from.is_some() || persist.snapshot.is_some();
+        if may_remove_one || persist.entries.iter().any(is_configuration) {
             let configuration = self.driver.core.status().configuration;
             if configuration != cx.configuration {
                 cx.configuration = configuration.clone();
@@ -97,6 +97,7 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
 
     /// Applies this turn's share of the committed entries, and answers the requests that wait.
     pub(super) fn apply(&mut self) {
+        // The entries continue the snapshot that is being installed, and not the current state.
         if self.installer.index().is_some() {
             return;
         }
@@ -137,6 +138,7 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
             LogEvent::Durable(seq) => {
                 self.note(Observation::Durable(seq));
                 self.step(Input::Persisted { seq });
+                // The disk writes in order, so the messages of all earlier writes may leave too.
                 while let Some(messages) = self.driver.release(seq) {
                     for (to, message) in messages {
                         self.driver.send(&mut self.cx, to, message);
