@@ -56,6 +56,8 @@ pub fn write_executable(path: &Path, text: &str) {
 /// supervisor has a session of its own. The children of all tests share one, and may starve.
 pub fn in_own_session(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new("setsid");
-    command.args(["setpriv", "--pdeathsig", "KILL"]).arg(program);
+    command.args(["setpriv", "--pdeathsig", "KILL"]);
+    // A shell makes its background jobs ignore Ctrl-C, and their children inherit that.
+    command.args(["env", "--default-signal=INT,QUIT"]).arg(program);
     command
 }

@@ -1,5 +1,6 @@
 //! Alerts about users and the audit log.
 
+use super::alert;
 use crate::support::prometheus::Prometheus;
 use crate::support::{TestCluster, node_limit};
 
@@ -15,7 +16,7 @@ fn wrong_passwords_and_an_unwritable_audit_log_fire_alerts() {
     cluster.ok("user add root --no-password");
     cluster.ok("auth enable");
     let waiting = std::thread::spawn(move || {
-        prometheus.wait_for_alerts(&["AccessRefused", "AuditRecordsLost"]);
+        prometheus.wait_for_alerts(&[alert::AccessRefused, alert::AuditRecordsLost]);
         prometheus
     });
     let guesser = cluster.with_variable("KVRAFT_USER", "root:wrong");

@@ -6,6 +6,7 @@ use std::time::Duration;
 use kvraft::client::{Client, Options};
 use tokio::task::{spawn_blocking, spawn_local};
 
+use super::alert;
 use crate::support::prometheus::Prometheus;
 use crate::support::{Kind, TestCluster, block_on};
 
@@ -34,7 +35,7 @@ fn pending_requests_fire_an_alert() {
             spawn_local(async move { while client.put("key", "value").await.is_ok() {} });
         }
         let waiting = spawn_blocking(|| {
-            prometheus.wait_for_alerts(&["ManyRequestsPending"]);
+            prometheus.wait_for_alerts(&[alert::ManyRequestsPending]);
             prometheus
         });
         waiting.await.unwrap()
@@ -53,7 +54,7 @@ fn running_out_of_file_descriptors_fires_an_alert() {
     let socket = cluster.node_directory(1).join("client.sock");
     let crowd: Vec<_> =
         (0..32).map(|_| crate::support::at_socket(&socket, UnixStream::connect).unwrap()).collect();
-    prometheus.wait_for_alerts(&["FileDescriptors"]);
+    prometheus.wait_for_alerts(&[alert::FileDescriptors]);
     drop(crowd);
     prometheus.wait_until_clear();
 }

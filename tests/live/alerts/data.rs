@@ -1,5 +1,6 @@
 //! Alerts about corrupt or inconsistent data.
 
+use super::alert;
 use crate::support::prometheus::Prometheus;
 use crate::support::{Kind, TestCluster};
 
@@ -14,7 +15,7 @@ fn a_corrupt_log_fires_alerts() {
     cluster.ok(&format!("chaos isolate {victim}"));
     cluster.ok(&format!("chaos corrupt {victim}"));
     cluster.ok("chaos heal 2");
-    prometheus.wait_for_alerts(&["Corruption", "RepairStuck"]);
+    prometheus.wait_for_alerts(&[alert::Corruption, alert::RepairStuck]);
     cluster.ok("chaos heal");
     cluster.ok("cluster wait");
     // The corruption alert keeps firing until an operator restarts the node.
@@ -32,7 +33,7 @@ fn a_deleted_snapshot_fires_an_alert() {
     let log = cluster.json(&["log", "inspect", &victim.to_string()]);
     let directory = std::path::Path::new(log["directory"].as_str().unwrap());
     std::fs::remove_file(directory.join(log["snapshots"][0]["file"].as_str().unwrap())).unwrap();
-    prometheus.wait_for_alerts(&["SnapshotDamaged"]);
+    prometheus.wait_for_alerts(&[alert::SnapshotDamaged]);
     cluster.ok(&format!("node restart {victim}"));
     prometheus.wait_until_clear();
 }
@@ -48,7 +49,7 @@ fn a_violation_in_a_trial_fires_an_alert() {
     let trial = cluster.run(line);
     assert_eq!(trial.code, 4, "{}{}", trial.out, trial.err);
     cluster.ok("chaos heal");
-    prometheus.wait_for_alerts(&["TrialViolation"]);
+    prometheus.wait_for_alerts(&[alert::TrialViolation]);
     prometheus.wait_until_clear();
 }
 
@@ -58,5 +59,5 @@ fn a_convicted_liar_fires_an_alert() {
     let cluster = TestCluster::start(Kind::Byzantine, 4);
     let prometheus = Prometheus::attach(&cluster);
     cluster.convict(3);
-    prometheus.wait_for_alerts(&["LiarConvicted"]);
+    prometheus.wait_for_alerts(&[alert::LiarConvicted]);
 }

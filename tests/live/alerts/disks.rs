@@ -1,5 +1,6 @@
 //! Alerts about slow or full disks, and about the quota.
 
+use super::alert;
 use super::start_load;
 use crate::support::prometheus::Prometheus;
 use crate::support::{Kind, TestCluster, wait_until};
@@ -16,7 +17,7 @@ fn slow_disks_fire_alerts() {
     let prometheus = Prometheus::attach(&cluster);
     let _load = start_load(&cluster, 4);
     cluster.ok("chaos disk slow all 400ms");
-    prometheus.wait_for_alerts(&["SlowFsync", "SlowCommit"]);
+    prometheus.wait_for_alerts(&[alert::SlowFsync, alert::SlowCommit]);
     cluster.ok("chaos heal");
     prometheus.wait_until_clear();
 }
@@ -33,7 +34,7 @@ fn a_full_disk_fires_alerts() {
         // The snapshot is expected to fail on the node whose disk is full.
         cluster.run("snapshot now");
     }
-    prometheus.wait_for_alerts(&["DiskFull", "SnapshotFailing"]);
+    prometheus.wait_for_alerts(&[alert::DiskFull, alert::SnapshotFailing]);
     cluster.ok("chaos heal");
     prometheus.wait_until_clear();
 }
@@ -45,7 +46,7 @@ fn a_nearly_exhausted_quota_fires_an_alert() {
     let prometheus = Prometheus::attach(&cluster);
     let put = cluster.run_with("put large -", &vec![b'x'; 900 << 10]);
     assert_eq!(put.code, 0, "{}", put.err);
-    prometheus.wait_for_alerts(&["QuotaNearlyUsed"]);
+    prometheus.wait_for_alerts(&[alert::QuotaNearlyUsed]);
     let is_low = || !prometheus.query(ETCD_QUOTA_LOW).as_array().unwrap().is_empty();
     wait_until("etcd's alert does not fire", is_low);
     cluster.ok("del large");

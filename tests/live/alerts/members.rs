@@ -3,6 +3,7 @@
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
+use super::alert;
 use crate::support::background::kill_process;
 use crate::support::cluster::hosts::Host;
 use crate::support::prometheus::Prometheus;
@@ -21,7 +22,7 @@ fn a_crash_loop_fires_alerts_until_the_node_is_started_manually() {
         }
         state["state"] == "crash-looping"
     });
-    prometheus.wait_for_alerts(&["DiesOften", "CrashLooping"]);
+    prometheus.wait_for_alerts(&[alert::DiesOften, alert::CrashLooping]);
     cluster.ok(&format!("node start {victim}"));
     prometheus.wait_until_clear();
 }
@@ -32,7 +33,7 @@ fn a_dead_supervisor_fires_an_alert() {
     let cluster = TestCluster::local(1);
     let prometheus = Prometheus::attach(&cluster);
     kill_process(&cluster.status()["supervisor_pid"]);
-    prometheus.wait_for_alerts(&["SupervisorDown"]);
+    prometheus.wait_for_alerts(&[alert::SupervisorDown]);
     // The next command starts a new supervisor.
     cluster.ok("cluster status");
     prometheus.wait_until_clear();
@@ -58,7 +59,7 @@ fn hosts_of_two_clusters_that_list_each_other_fire_an_alert() {
     }]);
     let file = cluster.path().join("default/ops/prometheus/targets/nodes.json");
     std::fs::write(file, targets.to_string()).unwrap();
-    prometheus.wait_for_alerts(&["HostsDisagree"]);
+    prometheus.wait_for_alerts(&[alert::HostsDisagree]);
     // The runbook's steps: the second host gives up its history, and joins the first.
     let second = &mut hosts[1];
     second.kill();

@@ -18,25 +18,31 @@ fn start_load(cluster: &TestCluster, clients: u32) -> Background {
     cluster.spawn(&format!("bench --clients {clients} --duration 10m --timeout 1s"))
 }
 
+/// Declares the names of the alerts. The compiler refuses a name that no test uses.
+macro_rules! alerts {
+    ($($name:ident)*) => {
+        #[deny(dead_code)]
+        #[expect(non_upper_case_globals, reason = "the names are those of Prometheus")]
+        pub mod alert {
+            $(pub const $name: &str = stringify!($name);)*
+        }
+        const TESTED: &[&str] = &[$(stringify!($name)),*];
+    };
+}
+
+alerts! {
+    AccessRefused AuditRecordsLost CertificateExpiring CertificateFilesUnusable Corruption
+    CrashLooping DiesOften DiskFull FaultLeftInForce FileDescriptors FollowerFarBehind HostsDisagree
+    LaggingFollower LiarConvicted MalformedPeer ManyRequestsPending MemberDown MemberWithoutLeader
+    NoLeader NotReady PeerDisconnected QuorumAtRisk QuorumLost QuotaExhausted QuotaNearlyUsed
+    RepairStuck ReplicaDisagreement RequestErrors SlowCommit SlowFsync SnapshotDamaged
+    SnapshotFailing SupervisorDown TooManyElections TrialViolation TwoLeaders
+}
+
 #[test]
 fn every_alert_has_a_test() {
     let alerts = include_str!("../../../ops/prometheus/alerts.yml");
-    let sources = [
-        include_str!("access.rs"),
-        include_str!("certificates.rs"),
-        include_str!("clients.rs"),
-        include_str!("data.rs"),
-        include_str!("disks.rs"),
-        include_str!("members.rs"),
-        include_str!("quorum.rs"),
-        include_str!("replication.rs"),
-        include_str!("rolled_back.rs"),
-        include_str!("../dashboards/incidents.rs"),
-    ];
-    let names = alerts.lines().filter_map(|line| line.trim().strip_prefix("- alert: "));
-    for name in names {
-        let short = format!("\"{}\"", name.strip_prefix("Kvraft").unwrap());
-        let tried = sources.iter().any(|source| source.contains(&short));
-        assert!(tried, "no test makes {name} fire");
+    for name in alerts.lines().filter_map(|line| line.trim().strip_prefix("- alert: Kvraft")) {
+        assert!(TESTED.contains(&name), "no test makes {name} fire");
     }
 }

@@ -1,5 +1,6 @@
 //! Alerts about leaders and quorums.
 
+use super::alert;
 use super::start_load;
 use crate::support::prometheus::Prometheus;
 use crate::support::{Kind, TestCluster, wait_until};
@@ -11,11 +12,16 @@ fn losing_members_one_by_one_fires_quorum_alerts() {
     let prometheus = Prometheus::attach(&cluster);
     let first = cluster.follower();
     cluster.ok(&format!("chaos kill {first}"));
-    prometheus.wait_for_alerts(&["MemberDown", "QuorumAtRisk"]);
+    prometheus.wait_for_alerts(&[alert::MemberDown, alert::QuorumAtRisk]);
     let second = (1..=3).find(|id| *id != first && *id != cluster.leader()).unwrap();
     let _load = start_load(&cluster, 4);
     cluster.ok(&format!("chaos kill {second} --yes"));
-    prometheus.wait_for_alerts(&["NotReady", "QuorumLost", "NoLeader", "RequestErrors"]);
+    prometheus.wait_for_alerts(&[
+        alert::NotReady,
+        alert::QuorumLost,
+        alert::NoLeader,
+        alert::RequestErrors,
+    ]);
     cluster.ok("chaos heal");
     prometheus.wait_until_clear();
 }
@@ -33,6 +39,6 @@ fn repeated_elections_fire_an_alert() {
         wait_until("no other node leads", || cluster.leader() != leader);
         cluster.ok("chaos heal");
     }
-    prometheus.wait_for_alerts(&["TooManyElections"]);
+    prometheus.wait_for_alerts(&[alert::TooManyElections]);
     prometheus.wait_until_clear();
 }

@@ -5,6 +5,7 @@ use kvraft::rpc::{Connection, Limits, connect, peer_messages};
 use kvraft::schema::peer_capnp;
 use kvraft::types::{ClusterId, NodeId};
 
+use super::alert;
 use super::start_load;
 use crate::support::prometheus::Prometheus;
 use crate::support::{TestCluster, block_on};
@@ -18,10 +19,10 @@ fn an_isolated_follower_fires_alerts() {
     let load = start_load(&cluster, 64);
     cluster.ok(&format!("chaos isolate {victim}"));
     prometheus.wait_for_alerts(&[
-        "MemberWithoutLeader",
-        "LaggingFollower",
-        "FollowerFarBehind",
-        "FaultLeftInForce",
+        alert::MemberWithoutLeader,
+        alert::LaggingFollower,
+        alert::FollowerFarBehind,
+        alert::FaultLeftInForce,
     ]);
     drop(load);
     cluster.ok("chaos heal");
@@ -43,7 +44,7 @@ fn an_unusable_peer_socket_fires_an_alert() {
     std::fs::rename(node.join("other.sock"), node.join("peer.sock")).unwrap();
     let other = (1..=3).find(|id| *id != victim).unwrap();
     cluster.ok(&format!("node restart {other}"));
-    prometheus.wait_for_alerts(&["PeerDisconnected"]);
+    prometheus.wait_for_alerts(&[alert::PeerDisconnected]);
     std::fs::remove_file(node.join("peer.sock")).unwrap();
     prometheus.wait_until_clear();
 }
@@ -63,6 +64,6 @@ fn a_message_from_another_cluster_fires_an_alert() {
         peer_messages::write_batch(route, [].iter(), call.get().init_batch());
         assert!(call.send().promise.await.is_err());
     });
-    prometheus.wait_for_alerts(&["MalformedPeer"]);
+    prometheus.wait_for_alerts(&[alert::MalformedPeer]);
     prometheus.wait_until_clear();
 }

@@ -12,6 +12,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
+use super::alert;
 use super::start_load;
 use crate::support::prometheus::Prometheus;
 use crate::support::{TestCluster, wait_until};
@@ -54,7 +55,7 @@ fn rolled_back_disks_cause_two_leaders_and_diverged_replicas() {
         fs::rename(kept(node), log(node)).unwrap();
     }
     cluster.ok("node start 2 3");
-    prometheus.wait_for_alerts(&["TwoLeaders"]);
+    prometheus.wait_for_alerts(&[alert::TwoLeaders]);
     let has_event = |kind: &str| {
         let events = cluster.json("cluster events -n 1000");
         let mut events = events["events"].as_array().unwrap().iter();
@@ -80,7 +81,7 @@ fn rolled_back_disks_cause_two_leaders_and_diverged_replicas() {
     // With three nodes, the one in the minority would exit. Two cannot tell which is right.
     cluster.ok("member remove 3");
     let load = start_load(&cluster, 8);
-    prometheus.wait_for_alerts(&["ReplicaDisagreement"]);
+    prometheus.wait_for_alerts(&[alert::ReplicaDisagreement]);
     drop(load);
     // The operator decides which node is right.
     cluster.ok("cluster down");

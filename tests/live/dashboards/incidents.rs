@@ -6,6 +6,7 @@ use super::grafana::Colour::{Green, Grey, Purple, Red, Yellow};
 use super::scene::{
     Health, LATENCY_ALERTS, QUOTA_BYTES, Scene, inject, kill, require, start_cluster,
 };
+use crate::alerts::alert;
 use crate::support::background::kill_process;
 use crate::support::{Kind, wait_for, wait_until};
 
@@ -163,7 +164,7 @@ fn a_full_quota(kind: Kind) {
     scene.expect_health(Health::NotReady, |look| {
         require!(look.names_the_leader() && look.shows("Nodes up", "3", Green));
         require!(look.colour_of_errors("refused") == Some(Yellow));
-        require!(look.fires(&["QuotaExhausted", "QuotaNearlyUsed", "NotReady"]));
+        require!(look.fires(&[alert::QuotaExhausted, "QuotaNearlyUsed", "NotReady"]));
         // etcd's metrics do not tell this refusal from that of a busy member.
         require!(kind.is_etcd() || look.fires(&["RequestErrors"]));
         Ok(())
@@ -190,7 +191,7 @@ fn a_full_quota(kind: Kind) {
     });
     expect_storage(&mut scene, &[Green]);
     scene.expect_health(Health::NotReady, |look| {
-        require!(look.fires(&["QuotaExhausted"]) && !look.fires(&["QuotaNearlyUsed"]));
+        require!(look.fires(&[alert::QuotaExhausted]) && !look.fires(&["QuotaNearlyUsed"]));
         Ok(())
     });
     cluster.ok("alarm disarm");

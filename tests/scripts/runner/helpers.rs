@@ -2,6 +2,7 @@
 
 use std::io::read_to_string;
 use std::process::ExitCode;
+use std::sync::LazyLock;
 
 use serde_json::Value;
 
@@ -53,11 +54,13 @@ fn print_fields(paths: &[&str]) -> Result<(), HttpError> {
 }
 
 /// Returns the values at a path such as `nodes.0.pid` or `nodes.*.state`.
+/// An absent one is the word `missing`, so that a misspelt name does not pass for `null`.
 fn select<'a>(document: &'a Value, path: &str) -> Vec<&'a Value> {
+    static MISSING: LazyLock<Value> = LazyLock::new(|| "missing".into());
     let children = |value: &'a Value, name: &str| match (value, name.parse::<usize>()) {
         (Value::Array(items), _) if name == "*" => items.iter().collect(),
-        (Value::Array(_), Ok(index)) => vec![&value[index]],
-        _ => vec![&value[name]],
+        (Value::Array(items), Ok(index)) => vec![items.get(index).unwrap_or(&MISSING)],
+        _ => vec![value.get(name).unwrap_or(&MISSING)],
     };
     path.split('.').fold(vec![document], |values, name| {
         values.into_iter().flat_map(|value| children(value, name)).collect()

@@ -12,7 +12,7 @@ const RIGHT: [&str; 7] = [
     "$ cat <<END >&2; false  # exit code 1\n> no\n> END\n! no",
     "$ echo >>lines; wc -l <lines  # eventually\n3",
     "$ sh -c 'echo up; exec sleep 600'  # Ctrl-C\nup\n$ grep -c up $OUTPUT\n1",
-    "$ echo '{\"a\":[{\"b\":1},{\"b\":\"x\"}]}' | fields 'a.*.b' a.0 c\n1 x {\"b\":1} null",
+    "$ echo '{\"a\":[{\"b\":1},{\"b\":\"x\"}]}' | fields 'a.*.b' a.0 c\n1 x {\"b\":1} missing",
     "$ echo 'next: kvctl version'\n$ follow\nkvctl …\n…",
 ];
 
