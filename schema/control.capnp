@@ -159,9 +159,10 @@ interface Supervisor {
   # If a request cannot be carried out, `refused` holds a human-readable message that says what is
   # wrong and what to do next. It is empty on success. `refusalKind` is then `no-such-node`,
   # `guarded` or `other`; older supervisors leave it empty.
-  status     @0 () -> (status :ClusterStatus, health :Text);
+  status     @0 () -> (status :ClusterStatus, health :Text, withoutData :List(UInt64));
                                   # health: as JSON that is internal to kvraft; other programs use
                                   # `kvctl cluster status -o json`
+                                  # withoutData: nodes that cannot start, because files are gone
   act        @1 (node :UInt64, action :Action, yes :Bool)
              -> (node :UInt64, refused :Text, guarded :Bool, refusalKind :Text);
                                   # Returns the affected node once the action is complete. node 0:

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kvraft_codec::CodecError;
-use kvraft_net::login::{Login, password};
+use kvraft_net::login::Login;
 use kvraft_net::trace;
 use kvraft_protocol::{Request, Response};
 use kvraft_rpc::client_messages::{
@@ -109,7 +109,7 @@ pub(super) async fn execute(
         Message::Login(login) => {
             let mut call = connection.authenticate_request();
             call.get().set_user(login.user());
-            call.get().set_password(password(login));
+            call.get().set_password(login.password());
             call.get().set_timeout_millis(limit.min(MAX_TIMEOUT).as_millis().max(1) as u32);
             let answer = match call.send().promise.await {
                 // A cluster with an older program cannot have users.

@@ -11,9 +11,7 @@ use super::pool::EndpointChannel;
 use super::{Client, Error, Permission, pb};
 use crate::reason::Reason;
 use kvraft_kv::auth::AuthError;
-use kvraft_net::login::{
-    Login, PLACEHOLDER_TOKEN, forget_token_for_server, password, token_for_server,
-};
+use kvraft_net::login::{Login, PLACEHOLDER_TOKEN};
 use kvraft_schema::pb::authpb::UserAddOptions;
 
 const AUTHENTICATE: Method = Method::read("/etcdserverpb.Auth/Authenticate").with_leader(true);
@@ -48,7 +46,7 @@ impl Client {
         left: Duration,
     ) -> Result<Bytes, Status> {
         let Some(login) = &self.login else { return Ok(Bytes::new()) };
-        token_for_server(login, &target.name, async || log_in(target, login, left).await).await
+        login.token_for_server(&target.name, async || log_in(target, login, left).await).await
     }
 
     /// Returns a token for a stream. A stream reports an expired token late and in several forms,
@@ -62,7 +60,7 @@ impl Client {
             let test = unary(target, method, request(method, message, &token), limit);
             match tokio::time::timeout(limit, test).await {
                 Ok(Err(status)) if needs_login(status.message()) => {
-                    forget_token_for_server(login, &target.name, &token).await;
+                    login.forget_token_for_server(&target.name, &token).await;
                 }
                 Ok(Ok(pb::AuthUserGetResponse { .. }) | Err(_)) | Err(_) => return Ok(token),
             }
@@ -184,7 +182,7 @@ impl Client {
 }
 
 fn credentials(login: &Login) -> pb::AuthenticateRequest {
-    pb::AuthenticateRequest { name: login.user().into(), password: password(login).into() }
+    pb::AuthenticateRequest { name: login.user().into(), password: login.password().into() }
 }
 
 /// Makes one attempt to get a token.

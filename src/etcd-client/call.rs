@@ -24,7 +24,6 @@ use super::Client;
 use super::error::{self, AttemptFailure, Error, INVALID_TOKEN, Kind, needs_login};
 use super::pool::EndpointChannel;
 use super::tap::TappedCall;
-use kvraft_net::login::forget_token_for_server;
 use kvraft_protocol::etcd::CLUSTER_METADATA;
 
 /// Number of refused tokens that a call replaces at once: the server's own, and the newest one.
@@ -135,7 +134,7 @@ impl Client {
                 let is_foreign = status.message().ends_with(INVALID_TOKEN);
                 refused_tokens += 1;
                 if refused_tokens <= TOKEN_RENEWALS || (is_foreign && retries.back_off().await) {
-                    forget_token_for_server(login, &target.name, &token).await;
+                    login.forget_token_for_server(&target.name, &token).await;
                     continue;
                 }
             }

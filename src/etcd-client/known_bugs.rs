@@ -40,12 +40,6 @@ impl KnownBug {
         !has_fix(version, later_fixes)
     }
 
-    /// Returns the patch release that fixes the bug in the series of `version`.
-    pub fn fix_in_series_of(&self, version: Version) -> Option<Version> {
-        let series = version.max(OLDEST).series();
-        self.fixed_in.iter().copied().find(|fix| fix.series() == series)
-    }
-
     /// Describes etcd's report and the fixed versions.
     pub fn reference(&self) -> String {
         let versions: Vec<_> = self.fixed_in.iter().map(Version::to_string).collect();

@@ -47,54 +47,56 @@ impl fmt::Debug for Login {
     }
 }
 
-// These are no methods, because the library exports `Login` with all its methods.
-pub fn password(login: &Login) -> &str {
-    &login.0.password
-}
-
-/// Returns the token, after running `log_in` if there is none.
-pub async fn token_or_log_in<E>(
-    login: &Login,
-    log_in: impl AsyncFnOnce() -> Result<Bytes, E>,
-) -> Result<Bytes, E> {
-    let mut tokens = login.0.tokens.lock().await;
-    match &tokens.newest {
-        Some(token) => Ok(token.clone()),
-        // Boxed, because every call contains this future and few run it.
-        None => Ok(tokens.newest.insert(Box::pin(log_in()).await?).clone()),
+#[doc(hidden)]
+impl Login {
+    pub fn password(&self) -> &str {
+        &self.0.password
     }
-}
 
-/// Like [`token_or_log_in`], but prefers the token that `server` itself has issued.
-///
-/// Members of etcd 3.4 and 3.5 refuse each other's tokens. With a single token, calls to both would
-/// replace it in turn, and do little else than log in.
-pub async fn token_for_server<E>(
-    login: &Login,
-    server: &str,
-    log_in: impl AsyncFnOnce() -> Result<Bytes, E>,
-) -> Result<Bytes, E> {
-    let mut tokens = login.0.tokens.lock().await;
-    if let Some(token) = tokens.issued.get(server).or(tokens.newest.as_ref()) {
-        return Ok(token.clone());
+    /// Returns the token, after running `log_in` if there is none.
+    pub async fn token_or_log_in<E>(
+        &self,
+        log_in: impl AsyncFnOnce() -> Result<Bytes, E>,
+    ) -> Result<Bytes, E> {
+        let mut tokens = self.0.tokens.lock().await;
+        match &tokens.newest {
+            Some(token) => Ok(token.clone()),
+            // Boxed, because every call contains this future and few run it.
+            None => Ok(tokens.newest.insert(Box::pin(log_in()).await?).clone()),
+        }
     }
-    let token = Box::pin(log_in()).await?;
-    tokens.issued.insert(server.to_owned(), token.clone());
-    Ok(tokens.newest.insert(token).clone())
-}
 
-/// Drops a token that a node refused, unless another call has replaced it.
-pub async fn forget_token(login: &Login, refused: &Bytes) {
-    login.0.tokens.lock().await.newest.take_if(|token| token == refused);
-}
+    /// Like [`Login::token_or_log_in`], but prefers the token that `server` itself has issued.
+    ///
+    /// Members of etcd 3.4 and 3.5 refuse each other's tokens. With a single token, calls to both would
+    /// replace it in turn, and do little else than log in.
+    pub async fn token_for_server<E>(
+        &self,
+        server: &str,
+        log_in: impl AsyncFnOnce() -> Result<Bytes, E>,
+    ) -> Result<Bytes, E> {
+        let mut tokens = self.0.tokens.lock().await;
+        if let Some(token) = tokens.issued.get(server).or(tokens.newest.as_ref()) {
+            return Ok(token.clone());
+        }
+        let token = Box::pin(log_in()).await?;
+        tokens.issued.insert(server.to_owned(), token.clone());
+        Ok(tokens.newest.insert(token).clone())
+    }
 
-/// Like [`forget_token`], for a token from [`token_for_server`]. If another server has issued the
-/// token, it remains in use there.
-pub async fn forget_token_for_server(login: &Login, server: &str, refused: &Bytes) {
-    let mut tokens = login.0.tokens.lock().await;
-    tokens.newest.take_if(|token| token == refused);
-    if tokens.issued.get(server) == Some(refused) {
-        tokens.issued.remove(server);
+    /// Drops a token that a node refused, unless another call has replaced it.
+    pub async fn forget_token(&self, refused: &Bytes) {
+        self.0.tokens.lock().await.newest.take_if(|token| token == refused);
+    }
+
+    /// Like [`Login::forget_token`], for a token from [`Login::token_for_server`]. If another server has issued the
+    /// token, it remains in use there.
+    pub async fn forget_token_for_server(&self, server: &str, refused: &Bytes) {
+        let mut tokens = self.0.tokens.lock().await;
+        tokens.newest.take_if(|token| token == refused);
+        if tokens.issued.get(server) == Some(refused) {
+            tokens.issued.remove(server);
+        }
     }
 }
 
@@ -111,7 +113,7 @@ mod tests {
             logins.set(logins.get() + 1);
             Ok::<_, Infallible>(format!("{server}{}", logins.get()).into())
         };
-        let Ok(token) = token_for_server(login, server, log_in).await;
+        let Ok(token) = login.token_for_server(server, log_in).await;
         token
     }
 
@@ -121,7 +123,7 @@ mod tests {
         assert_eq!(token(&login, "a", &logins).await, "a1");
         let foreign = token(&login, "b", &logins).await;
         assert_eq!(foreign, "a1", "a server without a leader could not issue a token");
-        forget_token_for_server(&login, "b", &foreign).await;
+        login.forget_token_for_server("b", &foreign).await;
         for _ in 0..2 {
             assert_eq!(token(&login, "b", &logins).await, "b2");
             assert_eq!(token(&login, "a", &logins).await, "a1");
@@ -133,7 +135,7 @@ mod tests {
         let (login, logins) = (Login::new("root", "secret"), Cell::new(0));
         let expired = token(&login, "a", &logins).await;
         for _ in 0..2 {
-            forget_token_for_server(&login, "a", &expired).await;
+            login.forget_token_for_server("a", &expired).await;
             assert_eq!(token(&login, "a", &logins).await, "a2");
         }
     }

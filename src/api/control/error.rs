@@ -1,7 +1,5 @@
 //! Errors of the control interface, and checked reads of single fields.
 
-use std::str::FromStr;
-
 use kvraft_types::NodeId;
 
 /// Beginning of the error with which a node refuses a caller. Such a request had no effect.
@@ -71,18 +69,6 @@ pub(crate) fn optional(
     Ok(Some(text(field, reader)?).filter(|text| !text.is_empty()))
 }
 
-pub(crate) fn parse<T: FromStr>(
-    field: &'static str,
-    reader: TextField<'_>,
-) -> Result<T, ControlError>
-where
-    T::Err: std::fmt::Display,
-{
-    text(field, reader)?
-        .parse()
-        .map_err(|error: T::Err| ControlError::Malformed { field, why: error.to_string() })
-}
-
 /// Returns the error for a variant that only a newer schema has.
 pub(super) fn not_in_schema(field: &'static str) -> impl Fn(capnp::NotInSchema) -> ControlError {
     move |error| ControlError::Malformed { field, why: capnp::Error::from(error).to_string() }
@@ -91,8 +77,4 @@ pub(super) fn not_in_schema(field: &'static str) -> impl Fn(capnp::NotInSchema) 
 /// Converts a node id. Zero means that there is none.
 pub(super) fn optional_node(id: u64) -> Option<NodeId> {
     Some(NodeId(id)).filter(|id| id.0 != 0)
-}
-
-pub(super) fn nonzero<T: Default + PartialEq>(value: T) -> Option<T> {
-    Some(value).filter(|value| *value != T::default())
 }

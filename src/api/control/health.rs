@@ -10,6 +10,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::client::SHORT_TIMEOUT;
+use crate::wire::write_nodes;
 use crate::{
     ClusterStatus, ControlError, MembershipIntent, NodeClient, NodeState, NodeStatus, State,
     SupervisorClient, requests,
@@ -26,10 +27,6 @@ use kvraft_types::{LogIndex, NodeId};
 /// for a status.
 const LOST_AFTER_MILLIS: u64 = 2_000;
 
-/// Problem of a node that cannot start without its files. The released [`NodeState`] holds only
-/// text.
-pub const DATA_MISSING: &str = "its data is missing";
-
 /// Error with which a node of a Byzantine cluster answers a client's request for its status. Older
 /// nodes send the same text, and no code beside it.
 pub const STATUS_PROVES_NOTHING: &str =
@@ -42,6 +39,8 @@ pub struct ClusterReport {
     pub health: HealthReport,
     /// Active faults of nodes and links, without that of a drill.
     pub faults: Vec<Fault>,
+    /// Nodes that cannot start, because their files are gone.
+    pub without_data: Vec<NodeId>,
 }
 
 /// Status and condition of a node at the same moment.
@@ -205,20 +204,19 @@ pub fn known_match(leader: &NodeStatus, node: &NodeState) -> Option<LogIndex> {
 
 /// Requests the status and the health of a cluster.
 pub async fn cluster_report(supervisor: &SupervisorClient) -> Result<ClusterReport, ControlError> {
-    let (status, health) = status_and_health(supervisor).await?;
-    let mut faults = Vec::new();
-    if status.faults > 0 {
+    let mut report = report_without_faults(supervisor).await?;
+    if report.status.faults > 0 {
         // A newer supervisor may have faults that this version cannot read.
-        faults = requests::faults(supervisor).await.unwrap_or_default();
-        faults.retain(|fault| !fault.blind);
+        report.faults = requests::faults(supervisor).await.unwrap_or_default();
+        report.faults.retain(|fault| !fault.blind);
     }
-    Ok(ClusterReport { status, health, faults })
+    Ok(report)
 }
 
 /// Like [`cluster_report`], without the second request for the faults.
-pub async fn status_and_health(
+pub async fn report_without_faults(
     supervisor: &SupervisorClient,
-) -> Result<(ClusterStatus, HealthReport), ControlError> {
+) -> Result<ClusterReport, ControlError> {
     let request = supervisor.supervisor().status_request();
     let response = supervisor.call(SHORT_TIMEOUT, request.send().promise).await?;
     let malformed = ControlError::malformed("status");
@@ -227,7 +225,8 @@ pub async fn status_and_health(
     // A supervisor of an older version sends only the status.
     let health =
         from_json(results.get_health()).unwrap_or_else(|| judge(&status, &BTreeMap::new()));
-    Ok((status, health))
+    let without_data = results.get_without_data().map_err(&malformed)?.iter().map(NodeId).collect();
+    Ok(ClusterReport { status, health, faults: Vec::new(), without_data })
 }
 
 /// Requests the status and the condition of a node.
@@ -243,6 +242,10 @@ pub async fn node_report(node: &NodeClient, timeout: Duration) -> Result<NodeRep
 impl ClusterReport {
     pub fn write(&self, mut to: supervisor::status_results::Builder<'_>) {
         to.set_health(to_json(&self.health));
+        write_nodes(
+            &self.without_data,
+            to.reborrow().init_without_data(self.without_data.len() as u32),
+        );
         self.status.write(to.init_status());
     }
 }

@@ -16,6 +16,9 @@
 //! belongs to the owner and may do everything. There is no further authentication. A node's port
 //! for clients offers a part of the calls, and checks the rights of users.
 
+#[macro_use]
+mod wire;
+
 mod admin;
 pub mod call_record;
 mod client;

@@ -1,6 +1,4 @@
 //! Requests to the supervisor about named clients and their faults.
-//!
-//! These are no methods, because the library exports [`SupervisorClient`] with all its methods.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::client::{NodeClient, SHORT_TIMEOUT, refused};
 use super::error::{ControlError, text};
-use kvraft_net::login::{Login, password};
+use kvraft_net::login::Login;
 use kvraft_protocol::Response;
 use kvraft_rpc::client_messages::read_response;
 use kvraft_rpc::{Connection, Limits, Socket};
@@ -99,7 +99,7 @@ impl NodeClient {
 async fn log_in(client: &client::Client, login: &Login) -> capnp::Result<Vec<u8>> {
     let mut request = client.authenticate_request();
     request.get().set_user(login.user());
-    request.get().set_password(password(login));
+    request.get().set_password(login.password());
     request.get().set_timeout_millis(SHORT_TIMEOUT.as_millis() as u32);
     let answer = request.send().promise.await?;
     match read_response(answer.get()?.get_response()?) {

@@ -5,7 +5,7 @@ use futures::future::LocalBoxFuture;
 
 use super::{Attempts, ClientError, Denied, EndpointChoice, Message, Reply};
 use crate::Client;
-use kvraft_net::login::{Login, PLACEHOLDER_TOKEN, forget_token, token_or_log_in};
+use kvraft_net::login::{Login, PLACEHOLDER_TOKEN};
 use kvraft_protocol::{Request, Response};
 use kvraft_schema::client_capnp::Denial;
 
@@ -38,7 +38,7 @@ impl Client {
         loop {
             let token = match &login {
                 Some(login) => {
-                    token_or_log_in(login, async || self.log_in(login, attempts).await).await
+                    login.token_or_log_in(async || self.log_in(login, attempts).await).await
                 }
                 None => Ok(Bytes::new()),
             };
@@ -52,7 +52,7 @@ impl Client {
                 // The session gives every attempt this answer, so an earlier one had no effect.
                 (Denial::Denied, _) => return Err(ClientError::Refused(message)),
                 (_, Some(login)) if std::mem::take(&mut may_log_in_again) => {
-                    forget_token(login, &token).await;
+                    login.forget_token(&token).await;
                 }
                 _ => return Err(self.unless_in_doubt(ClientError::Refused(message), attempts)),
             }

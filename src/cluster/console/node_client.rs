@@ -16,7 +16,7 @@ use bytes::Bytes;
 use super::{Backend, ClientPort};
 use kvraft_client::{ClientError, EndpointState, Options};
 use kvraft_control::Refused;
-use kvraft_net::login::{Login, PLACEHOLDER_TOKEN, token_or_log_in};
+use kvraft_net::login::{Login, PLACEHOLDER_TOKEN};
 use kvraft_store_client::{Access, StoreClient};
 use kvraft_types::NodeId;
 
@@ -76,13 +76,13 @@ pub async fn connect(
 
 /// Makes a new `login` try `token` before its password.
 pub async fn with_token(login: Login, token: Bytes) -> Login {
-    let Ok(_) = token_or_log_in(&login, async || Ok::<_, std::convert::Infallible>(token)).await;
+    let Ok(_) = login.token_or_log_in(async || Ok::<_, std::convert::Infallible>(token)).await;
     login
 }
 
 /// Returns the token of `login`, if it has one.
 pub async fn token_of(login: &Login) -> Option<Bytes> {
-    token_or_log_in(login, async || Err(())).await.ok()
+    login.token_or_log_in(async || Err(())).await.ok()
 }
 
 fn connect_problem(error: &ClientError) -> String {

@@ -96,7 +96,7 @@ impl fmt::Display for Headline {
 
 impl Headline {
     pub(crate) fn of(report: &ClusterReport, now: u64) -> Headline {
-        let ClusterReport { status, health, faults } = report;
+        let ClusterReport { status, health, faults, .. } = report;
         let model = status.fault_model();
         let ids = || status.nodes.iter().map(|node| node.node);
         let mut cuts = Vec::new();

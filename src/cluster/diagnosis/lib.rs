@@ -11,7 +11,7 @@ pub mod remedy;
 use std::fmt;
 
 use kvraft_advice::{Advice, Kvctl};
-use kvraft_control::health::{ClusterReport, DATA_MISSING};
+use kvraft_control::health::ClusterReport;
 use kvraft_control::{ClusterStatus, NodeState, State};
 use kvraft_health::{DatabaseSize, Health, HealthReport, Problem, ProblemKind};
 use kvraft_text::units::short_size;
@@ -52,7 +52,7 @@ pub enum Access {
 
 impl Diagnosis {
     pub fn of(report: &ClusterReport) -> Diagnosis {
-        let ClusterReport { status, health, faults } = report;
+        let ClusterReport { status, health, faults, without_data } = report;
         let headline = Headline::of(report, kvraft_text::unix_millis());
         let in_states = |states: &[State]| -> Vec<NodeId> {
             status.nodes.iter().filter(|it| states.contains(&it.state)).map(|it| it.node).collect()
@@ -61,16 +61,10 @@ impl Diagnosis {
         stopped.retain(|id| {
             !faults.iter().any(|it| it.effects_on(*id).keeps_down() && !it.spent.contains(id))
         });
-        let has_lost_data = |node: &&NodeState| {
-            node.state != State::Running
-                && node.problem.as_ref().is_some_and(|why| why.contains(DATA_MISSING))
-        };
-        let without_data =
-            Vec::from_iter(status.nodes.iter().filter(has_lost_data).map(|it| it.node));
         stopped.retain(|id| !without_data.contains(id));
         Diagnosis {
             nearly_full: nearly_full(health),
-            without_data,
+            without_data: without_data.clone(),
             can_replace_members: status.consensus().capabilities().membership_changes,
             details: details(report, &headline),
             causes: causes(report),

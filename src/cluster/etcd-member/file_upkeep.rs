@@ -10,7 +10,7 @@ use crate::data_watch::{CHECK_INTERVAL, DataWatch};
 use crate::log;
 use crate::status::Member;
 use kvraft_config::LogFormat;
-use kvraft_node::{LogFile, reopen_log};
+use kvraft_node::LogFile;
 use kvraft_rpc::KeptSocket;
 use kvraft_storage::file_disk::watch::set_aside;
 use kvraft_types::NodeId;
@@ -70,7 +70,7 @@ impl FileUpkeep {
                 continue;
             }
             // After a failure, the next round tries again.
-            let _ = reopen_log(&self.log, &self.directory.join("node.log"));
+            let _ = self.log.reopen(&self.directory.join("node.log"));
             if let Some(socket) = socket.as_mut().filter(|socket| socket.is_lost()) {
                 if socket.is_blocked() {
                     let _ = set_aside(socket.path());
@@ -84,7 +84,7 @@ impl FileUpkeep {
     pub fn finish(&self, node: NodeId, format: LogFormat) -> Option<String> {
         let report = self.data().finish()?;
         // This fails if the directory is gone, and the report is then on standard error only.
-        let _ = reopen_log(&self.log, &self.directory.join("node.log"));
+        let _ = self.log.reopen(&self.directory.join("node.log"));
         let line = serde_json::json!({ "level": "error", "msg": report });
         log::copy(line.to_string().as_bytes(), node, format, &self.log);
         Some(report)

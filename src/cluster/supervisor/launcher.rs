@@ -41,7 +41,6 @@ use kvraft_config::{
     NodeDirectory, client_threads, gateway_errors, lowered_limits, rescue_directory, rescued_files,
     timeout_mode,
 };
-use kvraft_control::health::DATA_MISSING;
 use kvraft_control::{Action, MembershipIntent};
 use kvraft_process::lifecycle::{EXIT_REFUSED, LifecycleAction, StartReason};
 use kvraft_process::program::Program;
@@ -131,13 +130,16 @@ impl Launcher {
             }
             detached(command, &node_directory.stderr())
         };
+        self.nodes.table.borrow_mut().entry(id).and_modify(|node| node.has_lost_data = false);
         let spawned = self.kvnode.spawn(spawn).and_then(Process::of_child);
         match spawned {
             Ok(process) => self.started(id, Rc::new(process), reason, stderr_offset.unwrap_or(0)),
             Err(error) => {
                 let why = match node_directory.path().exists() {
                     true => format!("cannot start {}: {error}", self.kvnode.path().display()),
-                    false => format!("{DATA_MISSING}: {} is gone", node_directory.path().display()),
+                    false => {
+                        self.lost_data(id, &format!("{} is gone", node_directory.path().display()))
+                    }
                 };
                 let permanent = matches!(
                     error.kind(),
@@ -285,7 +287,7 @@ impl Launcher {
         let has_lost_log =
             || !has_log(&node_directory) || is_unreadable(&node_directory.log_directory());
         if exit == Exit::Code(EXIT_REFUSED) && self.cluster.engine.needs_init() && has_lost_log() {
-            stderr_tail = format!("{DATA_MISSING}: {}", stderr_tail.trim_start_matches("error: "));
+            stderr_tail = self.lost_data(id, stderr_tail.trim_start_matches("error: "));
         }
         let stderr_tail = with_port_holder(stderr_tail);
         self.nodes.transition(id, |node, now| {
@@ -296,6 +298,12 @@ impl Launcher {
             actions
         });
         self.leadership.update_leader();
+    }
+
+    /// Records that a node cannot start without its files, and returns its problem.
+    fn lost_data(&self, id: NodeId, why: &str) -> String {
+        self.nodes.table.borrow_mut().entry(id).and_modify(|node| node.has_lost_data = true);
+        format!("its data is missing: {why}")
     }
 }
 

@@ -40,6 +40,8 @@ pub(super) struct SupervisedNode {
     /// Unix time of the last change of state.
     pub since_millis: u64,
     pub adopted: bool,
+    /// True if its last start has failed because its files are gone.
+    pub has_lost_data: bool,
     /// Lock that prevents concurrent starts of the node.
     pub starting: Rc<Mutex<()>>,
     /// Number of the latest start. An older start that is still in progress gives up.
@@ -61,6 +63,7 @@ impl SupervisedNode {
             last_response: Instant::default(),
             since_millis: unix_millis(),
             adopted: false,
+            has_lost_data: false,
             starting: Rc::default(),
             start: 0,
             progress: None,

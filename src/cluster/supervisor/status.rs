@@ -33,7 +33,9 @@ impl Supervisor {
             Some(remote) => judge_remote(&status, &conditions, remote.has_served_read.get()),
             None => judge_with_faults(&status, &conditions, &faults),
         };
-        ClusterReport { status: ClusterStatus { ready: health.is_ready, ..status }, health, faults }
+        let without_data = table.iter().filter(|(_, node)| node.has_lost_data).map(|(id, _)| *id);
+        let status = ClusterStatus { ready: health.is_ready, ..status };
+        ClusterReport { status, health, faults, without_data: without_data.collect() }
     }
 
     fn status_before_judgement(&self) -> ClusterStatus {

@@ -201,7 +201,7 @@ impl<C: SimulatedCore> Node<C> {
         let (mut replica, report) = Replica::open(origin, options, self.disk.handle())?;
         let is_fixed = self.is_old() || setting.bugs.is(PeerBug::FixedTimeouts);
         if !is_fixed && script.is_none_or(|script| script.adapt_timeouts) {
-            kvraft_replica::adapt_timeouts(&mut replica);
+            replica.adapt_timeouts();
         }
         replica.set_limits(self.limits);
         replica.observe();

@@ -196,8 +196,8 @@ impl<C: SimulatedCore> Simulation<C> {
         replica.handle(local, event);
         let outputs = replica.finish_turn(local);
         let observations = replica.take_observations();
-        let notices = kvraft_replica::take_snapshot_notices(replica);
-        if self.properties.strict && kvraft_replica::has_passed_barrier(replica) {
+        let notices = replica.take_snapshot_notices();
+        if self.properties.strict && replica.has_passed_barrier() {
             freshness::check(id, replica.machine().applied_index(), node.committed_at_start)?;
         }
         let repair_done = node.repairing && !replica.is_repairing() && outputs.is_ok();

@@ -101,7 +101,7 @@ impl<C: SimulatedCore> Simulation<C> {
 
     /// Returns the speed of each node that is up, and measures it.
     pub(crate) fn speeds(&self) -> impl Iterator<Item = Speed> {
-        self.nodes.iter().filter_map(|node| kvraft_replica::speed(node.replica.as_ref()?))
+        self.nodes.iter().filter_map(|node| node.replica.as_ref()?.speed())
     }
 
     fn handovers(&self) -> Vec<Handover> {

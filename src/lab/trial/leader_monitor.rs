@@ -28,7 +28,7 @@ use super::node_exits::NodeExits;
 use super::obstacles::Obstacle;
 use super::wording::counted;
 use kvraft_config::Address;
-use kvraft_control::health::status_and_health;
+use kvraft_control::health::{ClusterReport, report_without_faults};
 use kvraft_control::{ClusterStatus, ControlError, Event, Role, SupervisorClient, requests};
 use kvraft_etcd_client::survey::{Contact, leadership};
 use kvraft_types::{NodeId, Term};
@@ -241,7 +241,7 @@ async fn poll_supervisor(
     loop {
         let began = history_handle.now();
         let leaderships = seen.borrow().leaderships.len();
-        let (status, health) = status_and_health(&supervisor).await?;
+        let ClusterReport { status, health, .. } = report_without_faults(&supervisor).await?;
         seen.borrow_mut().counters.record(&status, &health, history_handle.now());
         let faults = requests::faults(&supervisor).await?;
         if status.consensus().capabilities().stable_leader {

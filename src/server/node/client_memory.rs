@@ -54,7 +54,7 @@ pub async fn follow_memory_limit<C: WireFormat, D: Disk>(
         let members = || view.replica.borrow().status().consensus.configuration.members().len();
         let limit = memory_limit(if is_local { members().max(1) as u64 } else { 1 });
         let capacity = limit / 100 * DATA_PERCENT;
-        kvraft_replica::set_capacity(&mut view.replica.borrow_mut(), capacity);
+        view.replica.borrow_mut().set_capacity(capacity);
         let stored = view.replica.borrow().state().map_or(0, |state| state.size());
         if let Some(budget) = &default_budget {
             budget.set_limit(default_for(limit.saturating_sub(stored), &budget.limits));

@@ -87,8 +87,7 @@ impl<C: WireFormat, D: Disk> Service for ClientProbe<C, D> {
             writes_ended: writes.ended.get(),
             writes_served: writes.served.get(),
             reads_served: self.metrics.linearizable_reads(),
-            is_out_of_memory: kvraft_replica::memory_shortage(&replica)
-                == Some(MemoryShortage::AllPuts),
+            is_out_of_memory: replica.memory_shortage() == Some(MemoryShortage::AllPuts),
             refuses_writes: replica.state().is_some_and(has_alarm) || replica.status().log.full,
         }
     }

@@ -108,7 +108,7 @@ impl<C: WireFormat, D: Disk> ConditionMonitor<C, D> {
             link_latency_millis: self.link_latencies(),
             disk_latency_millis: self.view.faults.disk_delay_millis(),
             stored: self.stored(),
-            lacks_memory: kvraft_replica::memory_shortage(&self.view.replica.borrow()).is_some(),
+            lacks_memory: self.view.replica.borrow().memory_shortage().is_some(),
             impairment: speed.impairment,
             handover: speed.handover,
             rare_paths: self.rare_paths(),
@@ -146,7 +146,7 @@ impl<C: WireFormat, D: Disk> ConditionMonitor<C, D> {
     }
 
     fn speed(&self) -> Speed {
-        kvraft_replica::speed(&self.view.replica.borrow()).unwrap_or_default()
+        self.view.replica.borrow().speed().unwrap_or_default()
     }
 
     fn configured_timeout(&self) -> Duration {
@@ -170,7 +170,7 @@ impl<C: WireFormat, D: Disk> ConditionMonitor<C, D> {
         let status = self.view.node_status(Vec::new(), ServedRequests::default());
         let condition = self.condition(&status);
         let view = OwnView::of(C::FAULT_MODEL, &status, &condition);
-        let missed = |member| kvraft_replica::missed_turns(&self.view.replica.borrow(), member);
+        let missed = |member| self.view.replica.borrow().missed_turns(member);
         self.health_metrics.refresh(status.node, &view, missed);
         for alarm in Alarm::ALL {
             let gauge = self.alarm_gauges.with_label_values(&[alarm.as_str()]);

@@ -185,7 +185,7 @@ impl<C: WireFormat, D: Disk> EventLoop<C, D> {
         }
         self.report_exits(&mut replica, now);
         if self.operators.discards_log.take() {
-            kvraft_replica::discard_covered_entries(&mut replica);
+            replica.discard_covered_entries();
         }
         if replica.next_deadline().is_some_and(|deadline| deadline <= now) {
             replica.handle(now, Event::Elapsed);
@@ -196,7 +196,7 @@ impl<C: WireFormat, D: Disk> EventLoop<C, D> {
             self.inbox.notifier().notify_one();
         }
         let samples = replica.take_samples();
-        let notices = kvraft_replica::take_snapshot_notices(&mut replica);
+        let notices = replica.take_snapshot_notices();
         if let Some(machine) = replica.state() {
             self.hub.moved(machine.watchable_revision());
             self.hub.report_rights(machine.auth().generation());

@@ -35,7 +35,7 @@ use prometheus::IntCounter;
 
 use super::event_loop::log_throttle;
 use super::rotating_file::append_to;
-use super::{LogFile, NodeError, reopen_log};
+use super::{LogFile, NodeError};
 use kvraft_consensus::Consensus;
 use kvraft_net::rate_limit::LogThrottle;
 use kvraft_observe::Registry;
@@ -163,7 +163,7 @@ impl<C: Consensus> FileWatch<C> {
     /// Puts the logs and the small files into `directory` if it lacks them.
     fn restore_small_files(&mut self, directory: &Path) {
         let path = directory.join("node.log");
-        if let Some(reopened) = self.log_file.as_ref().and_then(|it| reopen_log(it, &path)) {
+        if let Some(reopened) = self.log_file.as_ref().and_then(|log| log.reopen(&path)) {
             self.report(&path, reopened.map(|()| None));
         }
         let path = directory.join(STDERR_FILE);

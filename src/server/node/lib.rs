@@ -120,7 +120,7 @@ pub use directory_lock::{DirectoryLock, LockError};
 pub use entry::{run, run_in_sandbox, run_up_to_version, run_with};
 pub use error::{EXIT_CONFIGURATION, NodeError};
 pub use init::{init, join};
-pub use log_file::{LogFile, reopen_log};
+pub use log_file::LogFile;
 pub use run_options::RunOptions;
 pub use start_record::{LostLog, StartRecord};
 

@@ -52,13 +52,13 @@ impl LogFile {
         let log = LineLog { file: RotatingFile::open(path, max, FILES)?, format, lost: 0 };
         Ok(LogFile { inner: Arc::new(Mutex::new(log)) })
     }
-}
 
-/// Makes `log` continue at `path`, unless the file there is its own. This is no method, because
-/// those are public API.
-pub fn reopen_log(log: &LogFile, path: &Path) -> Option<io::Result<()>> {
-    let mut log = log.inner.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
-    log.file.is_lost_at(path).then(|| log.file.reopen(path))
+    /// Continues at `path`, unless the file there is this log's own.
+    #[doc(hidden)]
+    pub fn reopen(&self, path: &Path) -> Option<io::Result<()>> {
+        let mut log = self.inner.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
+        log.file.is_lost_at(path).then(|| log.file.reopen(path))
+    }
 }
 
 impl LineLog {

@@ -97,7 +97,7 @@ pub(super) async fn run_node<C: WireFormat>(
     let default_budget = options.client_memory.is_none().then_some(budget);
     let _memory = spawn(follow_memory_limit(node.view.clone(), default_budget, host.is_none()));
     if options.timeouts == TimeoutMode::Adaptive {
-        kvraft_replica::adapt_timeouts(&mut node.view.replica.borrow_mut());
+        node.view.replica.borrow_mut().adapt_timeouts();
     }
     if let Some(version) = options.max_version {
         tracing::info!(target: LOG_TARGET, "the state machine is held at version {version}");
@@ -255,7 +255,7 @@ fn open<C: WireFormat>(
     let peer_server = PeerServer::new(config.cluster, config.node, inbox.clone(), peers.clone());
     let replica = Rc::new(RefCell::new(replica));
     let (signing, serving) = (replica.clone(), replica.clone());
-    let may_serve = Box::new(move || kvraft_replica::has_passed_barrier(&serving.borrow()));
+    let may_serve = Box::new(move || serving.borrow().has_passed_barrier());
     faults.on_lies(move |lies| signing.borrow_mut().set_signer(signer(&consensus, lies)));
     let view = Rc::new(NodeView { replica, clock, config: config.clone(), faults: faults.clone() });
     let changes = Rc::new(WatchSource { window: view.clone() });

@@ -27,7 +27,7 @@ impl StateChangeLog {
 
     /// Logs the beginning and the end of a recovery. Returns true at its beginning.
     pub(crate) fn has_found_loss(&mut self, replica: &Replica<impl Consensus, impl Disk>) -> bool {
-        if self.is_recovering == kvraft_replica::is_recovering(replica) {
+        if self.is_recovering == replica.is_recovering() {
             return false;
         }
         self.is_recovering = !self.is_recovering;

@@ -95,7 +95,7 @@ impl<C: WireFormat, D: Disk> NodeView<C, D> {
 
     /// Returns the timeouts of the core, if it adapts them.
     pub(crate) fn timeouts(&self) -> Option<Timeouts> {
-        kvraft_replica::timeouts(&self.replica.borrow())
+        self.replica.borrow().timeouts()
     }
 
     /// Returns the heartbeat interval, longer by as much as the election timeout has grown: on a
@@ -116,7 +116,7 @@ impl<C: WireFormat, D: Disk> NodeView<C, D> {
             false => check_readiness_among_peers,
         };
         check(status, commit, self.clock.now(), heartbeat)?;
-        match kvraft_replica::has_passed_barrier(&self.replica.borrow()) {
+        match self.replica.borrow().has_passed_barrier() {
             true => Ok(()),
             false => Err("this node is catching up".to_owned()),
         }

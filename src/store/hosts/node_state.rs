@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::MemberState;
 use kvraft_consensus::{Configuration, Consensus, GroupCommit, Role};
-use kvraft_replica::{Replica, ReplicaStatus, term_at};
+use kvraft_replica::{Replica, ReplicaStatus};
 use kvraft_storage::Disk;
 use kvraft_types::{LogIndex, NodeId, Term};
 
@@ -33,7 +33,7 @@ impl NodeState {
             commit: replica.group_commit(),
             applied: replica.applied_configuration().cloned().unwrap_or_default(),
             has_applied_this_term: replica.applied_term() == status.consensus.term,
-            acknowledged: matched.map(|(id, at)| (id, (term_at(replica, at), at))).collect(),
+            acknowledged: matched.map(|(id, at)| (id, (replica.term_at(at), at))).collect(),
             status,
         }
     }

@@ -419,78 +419,78 @@ impl<C: Consensus, D: Disk> Replica<C, D> {
     }
 }
 
-/// Lets the core of `replica` [adapt its timeouts](Consensus::adapt_timeouts). The call must come
-/// before the first event.
-pub fn adapt_timeouts(replica: &mut Replica<impl Consensus, impl Disk>) {
-    replica.adapts_timeouts = true;
-    if let Some(running) = replica.running_mut() {
-        running.driver.core.adapt_timeouts(running.cx.now);
+/// Methods for the node and the simulator, which the released library omits.
+#[doc(hidden)]
+impl<C: Consensus, D: Disk> Replica<C, D> {
+    /// Lets the core of the replica [adapt its timeouts](Consensus::adapt_timeouts). The call must come
+    /// before the first event.
+    pub fn adapt_timeouts(&mut self) {
+        self.adapts_timeouts = true;
+        if let Some(running) = self.running_mut() {
+            running.driver.core.adapt_timeouts(running.cx.now);
+        }
     }
-}
 
-/// Makes `replica` refuse writes that would take its stored size beyond `bytes`.
-pub fn set_capacity(replica: &mut Replica<impl Consensus, impl Disk>, bytes: u64) {
-    if let Some(running) = replica.running_mut() {
-        running.router.quota.pressure.capacity = Some(bytes);
+    /// Makes the replica refuse writes that would take its stored size beyond `bytes`.
+    pub fn set_capacity(&mut self, bytes: u64) {
+        if let Some(running) = self.running_mut() {
+            running.router.quota.pressure.capacity = Some(bytes);
+        }
     }
-}
 
-/// Returns the puts that `replica` refuses because of that limit.
-pub fn memory_shortage(
-    replica: &Replica<impl Consensus, impl Disk>,
-) -> Option<quota::MemoryShortage> {
-    replica.running().and_then(|running| running.router.quota.memory_shortage(&running.cx))
-}
-
-/// Returns the current timeouts of the core, if it adapts them.
-pub fn timeouts(replica: &Replica<impl Consensus, impl Disk>) -> Option<Timeouts> {
-    replica.running()?.core().timeouts()
-}
-
-/// Returns the speed of the core, if it measures that.
-pub fn speed(replica: &Replica<impl Consensus, impl Disk>) -> Option<Speed> {
-    replica.running().and_then(|running| running.core().speed(running.cx.now))
-}
-
-/// See [`Consensus::missed_turns`].
-pub fn missed_turns(replica: &Replica<impl Consensus, impl Disk>, member: NodeId) -> u64 {
-    replica.running().map_or(0, |running| running.core().missed_turns(member))
-}
-
-/// True if clients may be served from the local state of `replica`.
-pub fn has_passed_barrier<C: Consensus, D: Disk>(replica: &Replica<C, D>) -> bool {
-    replica.running().is_some_and(|it| it.router.barrier.is_passed(&it.cx))
-}
-
-/// True until a replica whose log has lost its end may vote again.
-pub fn is_recovering(replica: &Replica<impl Consensus, impl Disk>) -> bool {
-    match &replica.phase {
-        ReplicaPhase::Running(running) => running.core().recovering().is_some(),
-        ReplicaPhase::Repairing(repairing) => repairing.lost_end.is_some(),
-        ReplicaPhase::Failed => false,
+    /// Returns the puts that the replica refuses because of that limit.
+    pub fn memory_shortage(&self) -> Option<quota::MemoryShortage> {
+        self.running().and_then(|running| running.router.quota.memory_shortage(&running.cx))
     }
-}
 
-/// Returns the reports about damaged snapshots since the last call.
-pub fn take_snapshot_notices(
-    replica: &mut Replica<impl Consensus, impl Disk>,
-) -> Vec<SnapshotNotice> {
-    match &mut replica.phase {
-        ReplicaPhase::Running(running) => running.cx.notices.take(),
-        ReplicaPhase::Repairing(repairing) => repairing.notices.take(),
-        ReplicaPhase::Failed => Vec::new(),
+    /// Returns the current timeouts of the core, if it adapts them.
+    pub fn timeouts(&self) -> Option<Timeouts> {
+        self.running()?.core().timeouts()
     }
-}
 
-/// Discards all entries that the newest snapshot covers, so that a follower that lags needs it.
-pub fn discard_covered_entries(replica: &mut Replica<impl Consensus, impl Disk>) {
-    if let ReplicaPhase::Running(running) = &mut replica.phase {
-        running.snapshots.discard_covered_entries();
+    /// Returns the speed of the core, if it measures that.
+    pub fn speed(&self) -> Option<Speed> {
+        self.running().and_then(|running| running.core().speed(running.cx.now))
     }
-}
 
-/// Returns the term of an entry in the log, or zero if it is compacted.
-pub fn term_at(replica: &Replica<impl Consensus, impl Disk>, index: LogIndex) -> Term {
-    let runs = replica.running().map(|running| running.log.terms().1).unwrap_or_default();
-    runs.iter().rfind(|(first, _)| *first <= index).map_or(Term(0), |(_, term)| *term)
+    /// See [`Consensus::missed_turns`].
+    pub fn missed_turns(&self, member: NodeId) -> u64 {
+        self.running().map_or(0, |running| running.core().missed_turns(member))
+    }
+
+    /// True if clients may be served from the local state of the replica.
+    pub fn has_passed_barrier(&self) -> bool {
+        self.running().is_some_and(|running| running.router.barrier.is_passed(&running.cx))
+    }
+
+    /// True until a replica whose log has lost its end may vote again.
+    pub fn is_recovering(&self) -> bool {
+        match &self.phase {
+            ReplicaPhase::Running(running) => running.core().recovering().is_some(),
+            ReplicaPhase::Repairing(repairing) => repairing.lost_end.is_some(),
+            ReplicaPhase::Failed => false,
+        }
+    }
+
+    /// Returns the reports about damaged snapshots since the last call.
+    pub fn take_snapshot_notices(&mut self) -> Vec<SnapshotNotice> {
+        match &mut self.phase {
+            ReplicaPhase::Running(running) => running.cx.notices.take(),
+            ReplicaPhase::Repairing(repairing) => repairing.notices.take(),
+            ReplicaPhase::Failed => Vec::new(),
+        }
+    }
+
+    /// Discards all entries that the newest snapshot covers, so that a follower that lags needs it.
+    pub fn discard_covered_entries(&mut self) {
+        if let ReplicaPhase::Running(running) = &mut self.phase {
+            running.snapshots.discard_covered_entries();
+        }
+    }
+
+    /// Returns the term of an entry in the log, or zero if it is compacted.
+    pub fn term_at(&self, index: LogIndex) -> Term {
+        let runs = self.running().map(|running| running.log.terms().1).unwrap_or_default();
+        runs.iter().rfind(|(first, _)| *first <= index).map_or(Term(0), |(_, term)| *term)
+    }
 }

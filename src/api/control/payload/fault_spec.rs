@@ -1,28 +1,12 @@
 //! Typed encoding of a fault's targets and effects.
 
-use std::time::Duration;
-
-use super::wire::{Decoded, Wire, finite, optional, read_list, required, write_list};
+use crate::wire::{Decoded, Scalar, Wire, finite, read_list, required, write_list};
 use kvraft_chaos::ClockFault;
 use kvraft_chaos::link::{Distribution, Policy};
 use kvraft_chaos::released::{FaultSpec, LinkSelector, Links, NodeFault, NodeSelector};
 use kvraft_config::DiskFaultPolicy;
 use kvraft_schema::control_capnp as schema;
 use kvraft_types::NodeId;
-
-/// Exclusive limit of the durations that a policy's JSON can hold.
-const MICROS_LIMIT: u64 = 10u64.pow(18);
-
-fn micros(duration: Duration) -> u64 {
-    u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
-}
-
-fn duration(field: &str, micros: u64) -> Decoded<Duration> {
-    match micros < MICROS_LIMIT {
-        true => Ok(Duration::from_micros(micros)),
-        false => Err(format!("{field} of {micros} is too long").into()),
-    }
-}
 
 impl Wire for FaultSpec {
     type Schema = schema::fault_spec::Owned;
@@ -122,64 +106,31 @@ impl Wire for NodeSelector {
     }
 }
 
-impl Wire for LinkSelector {
-    type Schema = schema::link_selector::Owned;
+wire!(LinkSelector in link_selector requires(from, to) { plain(both), nested(from, to), });
 
-    fn write(&self, mut to: schema::link_selector::Builder<'_>) {
-        self.from.write(to.reborrow().init_from());
-        self.to.write(to.reborrow().init_to());
-        to.set_both(self.both);
-    }
+wire!(Policy in link_policy {
+    plain(cut, stall, loss, loss_burst, duplicate, reorder),
+    plain(delay as delay_micros, jitter as jitter_micros, reorder_hold as reorder_hold_micros),
+    choice(distribution),
+    optional(rate as bytes_per_second),
+});
 
-    fn read(from: schema::link_selector::Reader<'_>) -> Decoded<Self> {
-        Ok(LinkSelector {
-            from: Wire::read(required("from", from.has_from(), from.get_from())?)?,
-            to: Wire::read(required("to", from.has_to(), from.get_to())?)?,
-            both: from.get_both(),
-        })
-    }
-}
+impl Scalar for Distribution {
+    type Raw = schema::link_policy::Distribution;
 
-impl Wire for Policy {
-    type Schema = schema::link_policy::Owned;
-
-    fn write(&self, mut to: schema::link_policy::Builder<'_>) {
-        to.set_cut(self.cut);
-        to.set_stall(self.stall);
-        to.set_loss(self.loss);
-        to.set_loss_burst(self.loss_burst);
-        to.set_duplicate(self.duplicate);
-        if let Some(rate) = &self.rate {
-            rate.write(to.reborrow().init_bytes_per_second());
+    fn encode(&self) -> Self::Raw {
+        match self {
+            Distribution::Uniform => Self::Raw::Uniform,
+            Distribution::Normal => Self::Raw::Normal,
+            Distribution::LongTail => Self::Raw::LongTail,
         }
-        to.set_delay_micros(micros(self.delay));
-        to.set_jitter_micros(micros(self.jitter));
-        to.set_distribution(match self.distribution {
-            Distribution::Uniform => schema::link_policy::Distribution::Uniform,
-            Distribution::Normal => schema::link_policy::Distribution::Normal,
-            Distribution::LongTail => schema::link_policy::Distribution::LongTail,
-        });
-        to.set_reorder(self.reorder);
-        to.set_reorder_hold_micros(micros(self.reorder_hold));
     }
 
-    fn read(from: schema::link_policy::Reader<'_>) -> Decoded<Self> {
-        Ok(Policy {
-            cut: from.get_cut(),
-            stall: from.get_stall(),
-            loss: finite("loss", from.get_loss())?,
-            loss_burst: finite("lossBurst", from.get_loss_burst())?,
-            duplicate: finite("duplicate", from.get_duplicate())?,
-            rate: optional(from.has_bytes_per_second(), from.get_bytes_per_second())?,
-            delay: duration("delayMicros", from.get_delay_micros())?,
-            jitter: duration("jitterMicros", from.get_jitter_micros())?,
-            distribution: match from.get_distribution()? {
-                schema::link_policy::Distribution::Uniform => Distribution::Uniform,
-                schema::link_policy::Distribution::Normal => Distribution::Normal,
-                schema::link_policy::Distribution::LongTail => Distribution::LongTail,
-            },
-            reorder: finite("reorder", from.get_reorder())?,
-            reorder_hold: duration("reorderHoldMicros", from.get_reorder_hold_micros())?,
+    fn decode(_: &str, raw: Self::Raw) -> Decoded<Self> {
+        Ok(match raw {
+            Self::Raw::Uniform => Distribution::Uniform,
+            Self::Raw::Normal => Distribution::Normal,
+            Self::Raw::LongTail => Distribution::LongTail,
         })
     }
 }
@@ -247,30 +198,7 @@ impl Wire for NodeFault {
     }
 }
 
-impl Wire for DiskFaultPolicy {
-    type Schema = schema::disk_fault_policy::Owned;
-
-    fn write(&self, mut to: schema::disk_fault_policy::Builder<'_>) {
-        to.set_delay_millis(self.delay_millis);
-        to.set_jitter_millis(self.jitter_millis);
-        to.set_full(self.full);
-        to.set_read_errors(self.read_errors);
-        to.set_write_errors(self.write_errors);
-        to.set_sync_error(self.sync_error);
-        to.set_lose_unsynced(self.lose_unsynced);
-        to.set_torn(self.torn);
-    }
-
-    fn read(from: schema::disk_fault_policy::Reader<'_>) -> Decoded<Self> {
-        Ok(DiskFaultPolicy {
-            delay_millis: from.get_delay_millis(),
-            jitter_millis: from.get_jitter_millis(),
-            full: from.get_full(),
-            read_errors: finite("readErrors", from.get_read_errors())?,
-            write_errors: finite("writeErrors", from.get_write_errors())?,
-            sync_error: from.get_sync_error(),
-            lose_unsynced: from.get_lose_unsynced(),
-            torn: from.get_torn(),
-        })
-    }
-}
+wire!(DiskFaultPolicy in disk_fault_policy {
+    plain(delay_millis, jitter_millis, full, read_errors, write_errors, sync_error),
+    plain(lose_unsynced, torn),
+});

@@ -7,25 +7,17 @@
 mod fault_spec;
 mod faults;
 mod reports;
-mod wire;
 pub mod working;
 
 use serde::de::DeserializeOwned;
 
 use super::error::{ControlError, TextField};
+pub use super::wire::InvalidPayload;
+use super::wire::{Decoded, Wire, read_list, write_list};
 use super::{MonitoringRequest, MonitoringStatus, Throughput, VerdictReport};
 use kvraft_chaos::released::{Fault, Injection};
 use kvraft_chaos::{FaultTable, Healed};
 use kvraft_schema::control_capnp::{event, node, supervisor};
-use wire::{Decoded, Wire, read_list, write_list};
-
-/// Error for an invalid value. It displays only the reason, which servers quote in their refusal.
-#[derive(Debug, thiserror::Error)]
-#[error("{why}")]
-pub struct InvalidPayload {
-    field: &'static str,
-    why: String,
-}
 
 impl From<InvalidPayload> for ControlError {
     fn from(InvalidPayload { field, why }: InvalidPayload) -> ControlError {
@@ -41,10 +33,8 @@ fn typed_or_json<T: DeserializeOwned>(
     match (typed, serde_json::from_slice(json?.as_bytes())) {
         (None, parsed) => Ok(parsed?),
         // Cap'n Proto skips unknown fields silently, so a node would enforce only part of a newer
-        // version's fault. The JSON reveals such fields in the types that deny them.
-        (Some(_), Err(error)) if error.to_string().starts_with("unknown field") => {
-            Err(error.into())
-        }
+        // version's fault. Its JSON is well-formed, but does not fit the types that deny such fields.
+        (Some(Ok(_)), Err(error)) if error.is_data() => Err(error.into()),
         (Some(typed), _) => typed,
     }
 }
@@ -59,25 +49,23 @@ macro_rules! payload {
     };
     (
         @define $name:ident, $borrowed:ty, $owned:ty, $write:path, $read:path, ($($len:ident)?),
-        $($message:ident)::+,
-        json($get_json:ident, $set_json:ident),
-        typed($has:ident, $get:ident, $init:ident)
-        $(, check($check:path))?
-    ) => {
+        $($message:ident)::+, field $field:ident $(, check $check:path)?
+    ) => { pastey::paste! {
         pub mod $name {
             use super::*;
 
             /// Fills the typed field and the JSON field.
             pub fn write(value: &$borrowed, mut to: $($message)::+::Builder<'_>) {
                 // Only a path that is not UTF-8 fails, and readers refuse it in either field.
-                to.$set_json(serde_json::to_string(value).unwrap_or_default());
-                $write(value, to.$init($(value.$len() as u32)?));
+                to.[<set_ $field>](serde_json::to_string(value).unwrap_or_default());
+                $write(value, to.[<init_typed_ $field>]($(value.$len() as u32)?));
             }
 
             /// Reads the typed field, or the JSON field if the typed one is absent.
             pub fn read(from: $($message)::+::Reader<'_>) -> Result<$owned, InvalidPayload> {
-                let typed = from.$has().then(|| $read(from.$get()?));
-                typed_or_json::<$owned>(typed, from.$get_json())
+                let is_typed = from.[<has_typed_ $field>]();
+                let typed = is_typed.then(|| $read(from.[<get_typed_ $field>]()?));
+                typed_or_json::<$owned>(typed, from.[<get_ $field>]())
                     $(.and_then($check))?
                     .map_err(|why| InvalidPayload {
                         field: stringify!($name),
@@ -85,69 +73,19 @@ macro_rules! payload {
                     })
             }
         }
-    };
+    }};
 }
 
-payload! {
-    fault_table: FaultTable in node::set_faults_params,
-    json(get_table, set_table),
-    typed(has_typed_table, get_typed_table, init_typed_table),
-    check(faults::validate_table)
-}
-
-payload! {
-    injection: Injection in supervisor::inject_params,
-    json(get_injection, set_injection),
-    typed(has_typed_injection, get_typed_injection, init_typed_injection)
-}
-
-payload! {
-    injected_fault: Fault in supervisor::inject_results,
-    json(get_fault, set_fault),
-    typed(has_typed_fault, get_typed_fault, init_typed_fault)
-}
-
-payload! {
-    healed: [Healed] in supervisor::heal_results,
-    json(get_healed, set_healed),
-    typed(has_typed_healed, get_typed_healed, init_typed_healed)
-}
-
-payload! {
-    active_faults: [Fault] in supervisor::faults_results,
-    json(get_faults, set_faults),
-    typed(has_typed_faults, get_typed_faults, init_typed_faults)
-}
-
-payload! {
-    event_fault: Fault in event,
-    json(get_fault, set_fault),
-    typed(has_typed_fault, get_typed_fault, init_typed_fault)
-}
-
-payload! {
-    verdict: VerdictReport in supervisor::judged_params,
-    json(get_verdict, set_verdict),
-    typed(has_typed_verdict, get_typed_verdict, init_typed_verdict)
-}
-
-payload! {
-    monitoring_request: MonitoringRequest in supervisor::ops_params,
-    json(get_order, set_order),
-    typed(has_typed_order, get_typed_order, init_typed_order)
-}
-
-payload! {
-    monitoring_status: MonitoringStatus in supervisor::ops_results,
-    json(get_status, set_status),
-    typed(has_typed_status, get_typed_status, init_typed_status)
-}
-
-payload! {
-    throughput: [Throughput] in supervisor::throughput_results,
-    json(get_moments, set_moments),
-    typed(has_typed_moments, get_typed_moments, init_typed_moments)
-}
+payload!(fault_table: FaultTable in node::set_faults_params, field table, check faults::validate);
+payload!(injection: Injection in supervisor::inject_params, field injection);
+payload!(injected_fault: Fault in supervisor::inject_results, field fault);
+payload!(healed: [Healed] in supervisor::heal_results, field healed);
+payload!(active_faults: [Fault] in supervisor::faults_results, field faults);
+payload!(event_fault: Fault in event, field fault);
+payload!(verdict: VerdictReport in supervisor::judged_params, field verdict);
+payload!(monitoring_request: MonitoringRequest in supervisor::ops_params, field order);
+payload!(monitoring_status: MonitoringStatus in supervisor::ops_results, field status);
+payload!(throughput: [Throughput] in supervisor::throughput_results, field moments);
 
 /// Fills both fields from the text of `faults.json`. Text that this version rejects is sent only
 /// as JSON, so that the node decides whether to refuse it.

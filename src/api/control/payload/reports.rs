@@ -3,13 +3,12 @@
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-use super::wire::{Decoded, Wire, optional, read_list, required, write_list};
-use crate::error::{TextField, nonzero};
+use crate::error::TextField;
+use crate::wire::{Decoded, Wire, read_list, required, write_list};
 use crate::{
     FiringAlert, MonitoringRequest, MonitoringStatus, SidecarStatus, Throughput, VerdictReport,
 };
 use kvraft_schema::control_capnp as schema;
-use kvraft_types::NodeId;
 
 /// Passes a path's bytes unchanged, so that the reader refuses a path that is not UTF-8. A lossy
 /// conversion would name a different file.
@@ -147,64 +146,17 @@ impl Wire for MonitoringStatus {
     }
 }
 
-impl Wire for SidecarStatus {
-    type Schema = schema::sidecar_status::Owned;
+wire!(SidecarStatus in sidecar_status requires(name, log) {
+    plain(restarts),
+    choice(state),
+    nonzero(pid),
+    text(name, address),
+    path(log),
+    optional_text(problem),
+});
 
-    fn write(&self, mut to: schema::sidecar_status::Builder<'_>) {
-        to.set_name(&self.name);
-        to.set_state(self.state.into());
-        to.set_address(self.address.to_string());
-        to.set_pid(self.pid.unwrap_or(0));
-        to.set_restarts(self.restarts);
-        if let Some(problem) = &self.problem {
-            to.set_problem(problem);
-        }
-        to.set_log(path_text(&self.log));
-    }
-
-    fn read(from: schema::sidecar_status::Reader<'_>) -> Decoded<Self> {
-        Ok(SidecarStatus {
-            name: required("name", from.has_name(), from.get_name())?.to_string()?,
-            state: from.get_state()?.into(),
-            address: from.get_address()?.to_str()?.parse()?,
-            pid: nonzero(from.get_pid()),
-            restarts: from.get_restarts(),
-            problem: optional_text(from.has_problem(), from.get_problem())?,
-            log: required("log", from.has_log(), from.get_log())?.to_str()?.into(),
-        })
-    }
-}
-
-impl Wire for FiringAlert {
-    type Schema = schema::firing_alert::Owned;
-
-    fn write(&self, mut to: schema::firing_alert::Builder<'_>) {
-        to.set_name(&self.name);
-        if let Some(node) = self.node {
-            node.0.write(to.reborrow().init_node());
-        }
-        if let Some(severity) = &self.severity {
-            to.set_severity(severity);
-        }
-        if let Some(summary) = &self.summary {
-            to.set_summary(summary);
-        }
-        if let Some(runbook) = &self.runbook {
-            to.set_runbook(runbook);
-        }
-        if let Some(since_millis) = &self.since_millis {
-            since_millis.write(to.reborrow().init_since_millis());
-        }
-    }
-
-    fn read(from: schema::firing_alert::Reader<'_>) -> Decoded<Self> {
-        Ok(FiringAlert {
-            name: required("name", from.has_name(), from.get_name())?.to_string()?,
-            node: optional(from.has_node(), from.get_node())?.map(NodeId),
-            severity: optional_text(from.has_severity(), from.get_severity())?,
-            summary: optional_text(from.has_summary(), from.get_summary())?,
-            runbook: optional_text(from.has_runbook(), from.get_runbook())?,
-            since_millis: optional(from.has_since_millis(), from.get_since_millis())?,
-        })
-    }
-}
+wire!(FiringAlert in firing_alert requires(name) {
+    text(name),
+    optional_text(severity, summary, runbook),
+    optional(node, since_millis),
+});

@@ -59,9 +59,7 @@ impl EtcdApi {
     /// Returns the services of a node. As a real one, it has none before it has caught up after its
     /// start, and a learner has none.
     pub fn connect(&mut self, node: &Node<impl SimulatedCore>) -> Option<Rc<Server>> {
-        node.replica
-            .as_ref()
-            .filter(|it| kvraft_replica::has_passed_barrier(it) && !it.is_learner())?;
+        node.replica.as_ref().filter(|it| it.has_passed_barrier() && !it.is_learner())?;
         if !self.servers.get(&node.id).is_some_and(|server| server.runs_on(node)) {
             self.servers.insert(node.id, Rc::new(Server::new(node)));
         }

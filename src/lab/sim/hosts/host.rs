@@ -68,9 +68,7 @@ impl<C: SimulatedCore> Host<C> {
 
     /// True if the node has caught up and knows a leader.
     pub fn serves(&self) -> bool {
-        self.replica
-            .as_ref()
-            .is_some_and(|it| kvraft_replica::has_passed_barrier(it) && it.leader().is_some())
+        self.replica.as_ref().is_some_and(|it| it.has_passed_barrier() && it.leader().is_some())
     }
 
     /// True if the node serves as the leader.

@@ -178,7 +178,7 @@ impl<C: SimulatedCore> World<C> {
         };
         let (mut replica, _) = Replica::open(self.now, options, log.disk.handle())
             .map_err(|error| unsound(format!("node {node} does not start: {error}")))?;
-        kvraft_replica::adapt_timeouts(&mut replica);
+        replica.adapt_timeouts();
         self.hosts[at].committed_at_start = self.committed(log.history);
         self.hosts[at].replica = Some(replica);
         self.note_at(at, &format!("starts node {node} of cluster {}", cluster.0));

@@ -296,7 +296,7 @@ impl<C: SimulatedCore> World<C> {
             return ONE_HISTORY
                 .violated(format!("{} has another state at index {index}", host.name));
         }
-        if kvraft_replica::has_passed_barrier(replica) {
+        if replica.has_passed_barrier() {
             freshness::check(log.identity.node, index, host.committed_at_start)?;
         }
         Ok(())

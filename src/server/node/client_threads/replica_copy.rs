@@ -48,7 +48,7 @@ impl ReplicaCopy {
             leader: replica.leader(),
             term: replica.term(),
             is_learner: replica.is_learner(),
-            may_serve: kvraft_replica::has_passed_barrier(replica),
+            may_serve: replica.has_passed_barrier(),
             is_stopping,
         })
     }
