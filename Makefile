@@ -11,7 +11,7 @@ export PREFIX NAME N ETCD FEATURES
 .PHONY: coverage bench-links bench-engine instructions recipes grafana
 .PHONY: clients bench otel bench-housekeeping upgrade hosts kubernetes packages schemas docs help
 .PHONY: clean-machines controllers lessons ci stress test-full publish pictures api-docs
-.PHONY: test-share which-share storage-suite porcupine etcd-3.6 envtest odd-caller
+.PHONY: kvnode test-share which-share storage-suite porcupine etcd-3.6 envtest odd-caller
 .DEFAULT_GOAL := install
 
 ifeq ($(shell command -v bash;),)
@@ -31,6 +31,9 @@ down: ## Stop the cluster and keep its data
 
 test: ## Run the tests that need only Rust (CRATE=replica, TESTS="raft::")
 	@bash ops/make/test/test.sh
+
+kvnode: ## Build only kvnode, quickly, after an edit of the store
+	@bash ops/make/run/kvnode.sh
 
 lint: ## Check format, lints and documentation
 	@bash ops/make/lint/lint.sh

@@ -7,16 +7,18 @@ use std::process::ExitCode;
 use clap::builder::{BoolishValueParser, RangedI64ValueParser};
 use clap::{Args, Parser, Subcommand, value_parser};
 
-use kvraft::config::{ConfigError, Members, NodeConfig};
-use kvraft::node::{self, EXIT_CONFIGURATION, NodeError};
 use kvraft_config::client_threads;
 use kvraft_config::gateway_errors::{self, GatewayErrors};
 use kvraft_config::requests::{self, RequestSettings};
+use kvraft_config::{ConfigError, Members, NodeConfig};
 use kvraft_config::{TimeoutMode, timeout_mode};
+use kvraft_discovery::PeerSource;
 use kvraft_limits::Limits;
 use kvraft_node::RunOptions;
-use kvraft_node::standalone::{self, DataDirectory, HostError, HostOptions, PeerSource, Security};
+use kvraft_node::standalone::{self, HostError, HostOptions, Security};
+use kvraft_node::{EXIT_CONFIGURATION, NodeError};
 use kvraft_node::{LostLog, MIN_CLIENT_MEMORY, StartRecord};
+use kvraft_node_files::DataDirectory;
 use kvraft_observe::build_info;
 use kvraft_text::units::parse_size;
 
@@ -235,8 +237,8 @@ enum Failure {
 
 fn main() -> ExitCode {
     kvraft_process::inherited::take_over_signals();
-    let commit = option_env!("KVRAFT_PROGRAM_COMMIT").unwrap_or(kvraft::observe::COMMIT);
-    build_info::init(env!("KVRAFT_PROFILE"), commit);
+    let commit = option_env!("KVRAFT_PROGRAM_COMMIT").or(option_env!("KVRAFT_COMMIT"));
+    build_info::init(env!("KVRAFT_PROFILE"), commit.unwrap_or("unknown"));
     if cfg!(target_feature = "crt-static") {
         kvraft_net::resolver::avoid_nss_modules();
     }
@@ -257,8 +259,8 @@ fn execute(command: Command) -> Result<(), Failure> {
             let config = NodeConfig::read(&file)?;
             StartRecord::of(&config, &file).check_first_log()?;
             Ok(match initial {
-                Some(initial) => node::init(&config, &Members::read(&initial)?, &initial),
-                None => node::join(&config),
+                Some(initial) => kvraft_node::init(&config, &Members::read(&initial)?, &initial),
+                None => kvraft_node::join(&config),
             }?)
         }
         Command::Run(arguments) => run(*arguments),
@@ -269,7 +271,8 @@ fn execute(command: Command) -> Result<(), Failure> {
             Err(Failure::Etcd(error))
         }
         Command::Control { data } => {
-            Ok(standalone::relay_control_socket(&DataDirectory::at(&data)?)?)
+            let data = DataDirectory::at(&data).map_err(HostError::from)?;
+            Ok(standalone::relay_control_socket(&data)?)
         }
     }
 }

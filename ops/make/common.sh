@@ -245,11 +245,12 @@ build_for_user() {
     bin=$target/release
 }
 
-# install_programs FROM TO: a running program cannot be overwritten, but a rename can replace it.
+# install_programs FROM TO [PROGRAM]: a running program cannot be overwritten, but a rename can
+# replace it.
 install_programs() {
     local program
     mkdir -p "$2"
-    for program in kvctl kvnode kvsupd; do
+    for program in ${3:-kvctl kvnode kvsupd}; do
         cmp -s "$1/$program" "$2/$program" && continue
         install -m 755 "$1/$program" "$2/.$program.new"
         mv "$2/.$program.new" "$2/$program"

@@ -109,7 +109,8 @@ impl Failure {
 
     /// Adds a command as a next step, after its purpose.
     #[must_use]
-    pub(crate) fn suggest(self, purpose: impl Into<String>, command: Command) -> Failure {
+    #[doc(hidden)]
+    pub fn suggest(self, purpose: impl Into<String>, command: Command) -> Failure {
         self.next(Advice::run(purpose, command))
     }
 
@@ -121,7 +122,8 @@ impl Failure {
     /// Marks the failure of a call that needs no quorum, so that a refusal gets no diagnosis. Its
     /// remedy would repair the cluster, and the call would still be refused.
     #[must_use]
-    pub(crate) fn unrelated_to_quorum(self) -> Failure {
+    #[doc(hidden)]
+    pub fn unrelated_to_quorum(self) -> Failure {
         match self.cause {
             Cause::Supervisor => self.caused_by(Cause::Other),
             _ => self,

@@ -2,8 +2,9 @@
 
 use clap::{Parser, Subcommand};
 
-use kvraft_cli::arguments;
-pub use kvraft_cli::{Global, GlobalArguments, main};
+pub use kvraft_cli::{Global, GlobalArguments};
+use kvraft_kvctl::arguments;
+pub use kvraft_kvctl::main;
 
 /// Run a replicated key-value store, use it, and inject faults
 #[derive(Debug, Parser)]

@@ -95,7 +95,7 @@ pub mod metrics {
 }
 
 pub mod peer_connector {
-    pub use kvraft_node::peer_connector::{PeerConnector, is_local};
+    pub use kvraft_discovery::peer_connector::{PeerConnector, is_local};
 }
 
 pub mod peer_server {
@@ -114,14 +114,15 @@ pub mod read_batcher {
 }
 
 pub mod recorder {
-    pub use kvraft_node::recorder::{FILE_BYTES, Options, RING_BYTES, Recorder, unwritten_parts};
+    pub use kvraft_node::recorder::{FILE_BYTES, Options, RING_BYTES, Recorder};
+    pub use kvraft_node_files::spool::unwritten_parts;
 
     pub mod ring {
-        pub use kvraft_node::recorder::ring::{EXTENSION, Ring, files, number};
+        pub use kvraft_node_files::ring::{EXTENSION, Ring, files, number};
     }
 
     pub mod spool {
-        pub use kvraft_node::recorder::spool::{Mark, Part, Spool, UnwrittenParts, Writer};
+        pub use kvraft_node_files::spool::{Mark, Part, Spool, UnwrittenParts, Writer};
     }
 }
 
@@ -133,7 +134,7 @@ pub mod request_tracing {
 }
 
 pub mod sandbox {
-    pub use kvraft_node::sandbox::{SANDBOX_VARIABLE, SandboxSupport, support};
+    pub use kvraft_node_files::sandbox::{SANDBOX_VARIABLE, SandboxSupport, support};
 }
 
 pub mod send_queue {
@@ -166,10 +167,51 @@ pub mod snapshot_file {
 }
 
 pub mod standalone {
-    pub use kvraft_node::standalone::{
-        DataDirectory, HostError, HostOptions, MaintenanceLock, PeerSource, Security,
-        relay_control_socket, run,
-    };
+    use std::path::{Path, PathBuf};
+
+    pub use kvraft_discovery::PeerSource;
+    pub use kvraft_node::standalone::{HostError, HostOptions, Security, run};
+    pub use kvraft_node_files::MaintenanceLock;
+
+    /// Directory of a standalone node.
+    #[derive(Clone, Debug)]
+    pub struct DataDirectory(kvraft_node_files::DataDirectory);
+
+    impl DataDirectory {
+        pub const DEFAULT: &str = kvraft_node_files::DataDirectory::DEFAULT;
+
+        pub fn at(path: &Path) -> Result<DataDirectory, HostError> {
+            Ok(DataDirectory(kvraft_node_files::DataDirectory::at(path)?))
+        }
+
+        pub fn create(&self) -> Result<(), HostError> {
+            Ok(self.0.create()?)
+        }
+
+        pub fn path(&self) -> &Path {
+            self.0.path()
+        }
+
+        pub fn log(&self) -> PathBuf {
+            self.0.log()
+        }
+
+        pub fn control_socket(&self) -> kvraft_config::Address {
+            self.0.control_socket()
+        }
+
+        pub fn identity(&self) -> Result<Option<kvraft_storage::Identity>, HostError> {
+            Ok(self.0.identity()?)
+        }
+
+        pub fn begin_maintenance(&self) -> Result<MaintenanceLock, HostError> {
+            Ok(self.0.begin_maintenance()?)
+        }
+    }
+
+    pub fn relay_control_socket(data: &DataDirectory) -> Result<(), HostError> {
+        kvraft_node::standalone::relay_control_socket(&data.0)
+    }
 }
 
 pub mod state_change_log {

@@ -58,11 +58,11 @@ fn error_of(arguments: &[String], form: Form) -> Option<String> {
     // The search for a correction is slow, and an incomplete mention needs none.
     let words = ["kvctl"].into_iter().chain(arguments.iter().map(String::as_str));
     if form == Form::Mention
-        && kvraft_cli::Arguments::try_parse_from(words).err().is_none_or(|it| is_incomplete(&it))
+        && kvraft_kvctl::Arguments::try_parse_from(words).err().is_none_or(|it| is_incomplete(&it))
     {
         return None;
     }
-    let error = kvraft_cli::parse_error(&Vec::from_iter(arguments.iter().map(OsString::from)))?;
+    let error = kvraft_kvctl::parse_error(&Vec::from_iter(arguments.iter().map(OsString::from)))?;
     let value =
         [ContextKind::InvalidValue, ContextKind::InvalidSubcommand, ContextKind::InvalidArg];
     let value = value.into_iter().find_map(|kind| match error.get(kind) {

@@ -83,7 +83,7 @@ cp "$target/lessons/kvraft-lessons.html" "$out"
 
 say "crates"
 cargo package --locked --workspace --no-verify --allow-dirty --quiet \
-    --exclude kvraft-bench --exclude kvraft-fuzz --exclude kvraft-protogen \
+    --exclude kvraft-bench --exclude kvraft-fuzz --exclude kvraft-kvnode --exclude kvraft-protogen \
     --exclude kvraft-sweep --exclude kvraft-wasm
 mkdir "$out/crates"
 cp "$target"/package/*-"$version".crate "$out/crates"

@@ -5,6 +5,7 @@ use serde_json::Value;
 
 use super::settings::check_engine;
 use crate::Global;
+use crate::common::job::{Job, Needs};
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format};
 use kvraft_advice::{Advice, Command};
@@ -128,7 +129,13 @@ fn plain(value: &Value) -> String {
     }
 }
 
-pub async fn run(global: &Global, command: Config) -> CommandResult {
+pub fn job(command: Config) -> Job {
+    Job::new(Needs::LocalCluster, command, run).instead(|_, _, _| {
+        vec!["a standalone node reads the file of `kvnode run --settings`".to_owned()]
+    })
+}
+
+async fn run(global: &Global, command: Config) -> CommandResult {
     match (command.action, command.word) {
         (None, word) => list(global, &word.unwrap_or_default())?,
         (Some(_), Some(word)) => return Err(Failure::usage(format!("unexpected word `{word}`"))),

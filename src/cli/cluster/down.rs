@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde::Serialize;
 
 use crate::Global;
+use crate::common::job::{Job, Needs};
 use crate::common::units::parse_positive_duration;
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format, Progress};
@@ -41,7 +42,12 @@ struct ClusterDownOutput<'a> {
     kept: &'a [PathBuf],
 }
 
-pub async fn run(global: &Global, command: Down) -> CommandResult {
+pub fn job(command: Down) -> Job {
+    Job::new(Needs::LocalCluster, command, run)
+        .instead(|_, services, hosts| services.stop_all(hosts))
+}
+
+async fn run(global: &Global, command: Down) -> CommandResult {
     let directory = global.cluster().directory()?;
     let progress = Progress::spinner(format!("taking the cluster `{}` down", global.name));
     if let Ok(Some(pid)) = launch::kill_paused_supervisor(&directory).await {

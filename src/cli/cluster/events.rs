@@ -5,6 +5,7 @@ use std::time::Duration;
 use serde::Serialize;
 
 use crate::Global;
+use crate::common::job::{Job, Needs};
 use crate::common::units::timestamp;
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format};
@@ -43,7 +44,15 @@ struct ClusterEventsOutput {
     events: Vec<Event>,
 }
 
-pub async fn run(global: &Global, command: Events) -> CommandResult {
+pub fn job(command: Events) -> Job {
+    Job::new(Needs::SUPERVISOR, command, run)
+}
+
+async fn run(global: &Global, command: Events) -> CommandResult {
+    if global.remote.replaces_local_cluster() && !command.follow {
+        let logs = global.command("cluster logs");
+        output::note(format!("events begin with this command; for earlier ones: {logs}"));
+    }
     let supervisor = global.cluster().supervisor().await?;
     let events = requests::events(&supervisor, 0, command.lines, Duration::ZERO).await?;
     let mut last = events.last().map_or(0, |event| event.sequence);

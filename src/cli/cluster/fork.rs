@@ -6,11 +6,13 @@ use serde::Serialize;
 
 use crate::Global;
 use crate::common::interrupt::Interrupt;
+use crate::common::job::{Job, Needs};
 use crate::common::units::parse_positive_duration;
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::output::{self, Format, Progress};
 use kvraft_advice::{Advice, Command, Kvctl};
 use kvraft_config::{ClusterName, Home};
+use kvraft_supervisor::engine::Feature;
 use kvraft_supervisor::fork::fork;
 use kvraft_supervisor::launch::{self, StartOptions};
 
@@ -48,7 +50,18 @@ struct ForkOutput<'a> {
     started: bool,
 }
 
-pub async fn run(global: &Global, command: Fork) -> CommandResult {
+pub fn job(command: Fork) -> Job {
+    let restore = Kvctl::named(&command.new).command("snapshot restore fork.snap");
+    Job::new(Needs::LocalCluster, command, run)
+        .with_feature(Feature::Fork, "cluster fork")
+        .with_own_cluster()
+        .instead(move |global, _, _| {
+            let save = global.command("snapshot save fork.snap");
+            vec![format!("copy the data to this machine: {save} && {restore}")]
+        })
+}
+
+async fn run(global: &Global, command: Fork) -> CommandResult {
     let (supervisor, mut interrupt) = (global.cluster().supervisor().await?, Interrupt::new()?);
     let (name, copy) = (command.new.as_str(), Home::from_environment()?.cluster(&command.new));
     let progress = Progress::spinner("copying");

@@ -13,10 +13,14 @@ use crate::failure::Failure;
 use crate::output::{self, Progress};
 use kvraft_config::{HostPort, PEER_PORT};
 use kvraft_control::NodeClient;
+use kvraft_discovery::ask_other_hosts;
 use kvraft_hosts::replacement::Refusal;
 use kvraft_hosts::{Answer, silent};
-use kvraft_node::standalone::{DataDirectory, HostError, MaintenanceLock, ask_other_hosts};
-use kvraft_node::{DirectoryLock, LockError};
+use kvraft_node_files::DataDirectory;
+use kvraft_node_files::DataError;
+use kvraft_node_files::DirectoryLock;
+use kvraft_node_files::LockError;
+use kvraft_node_files::MaintenanceLock;
 use kvraft_types::NodeId;
 
 /// Time limit for a node to answer, and to release its directory.
@@ -98,8 +102,8 @@ pub struct HostData {
     _maintenance: MaintenanceLock,
 }
 
-impl From<HostError> for Failure {
-    fn from(error: HostError) -> Failure {
+impl From<DataError> for Failure {
+    fn from(error: DataError) -> Failure {
         Failure::failed(error.to_string())
     }
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use serde::Serialize;
 
 use crate::Global;
+use crate::common::job::{Job, Needs};
 use crate::common::units::parse_positive_duration;
 use crate::failure::CommandResult;
 use crate::output::{self, Format};
@@ -56,7 +57,11 @@ struct LeaderOutput {
     handover: LeaderTransfer,
 }
 
-pub async fn run(global: &Global, command: Leader) -> CommandResult {
+pub fn job(command: Leader) -> Job {
+    Job::new(Needs::SUPERVISOR, command, run).also_on_any_etcd().changing_members()
+}
+
+async fn run(global: &Global, command: Leader) -> CommandResult {
     let Leader::Transfer(Transfer { to, timeout }) = command;
     let handover = global.cluster().members().transfer_leadership(to.as_ref(), timeout).await?;
     let LeaderTransfer { from, to, term, took_millis } = handover;

@@ -6,6 +6,7 @@ use serde::Serialize;
 use tokio::time::timeout;
 
 use crate::Global;
+use crate::common::job::{Job, Needs};
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format, Table};
 use kvraft_config::{ClusterConfig, ClusterDirectory, ClusterName, Home};
@@ -42,7 +43,12 @@ struct ClusterRow {
     directory: std::path::PathBuf,
 }
 
-pub async fn run(global: &Global, _: List) -> CommandResult {
+pub fn job(command: List) -> Job {
+    Job::new(Needs::NoCluster, command, run)
+        .instead(|global, _, _| vec![format!("list the hosts: {}", global.command("member list"))])
+}
+
+async fn run(global: &Global, _: List) -> CommandResult {
     let home = Home::from_environment()?;
     let mut clusters = Vec::new();
     for (name, directory) in home.list()? {

@@ -9,6 +9,7 @@ use serde::Serialize;
 
 use crate::cluster::standalone::refusal;
 use crate::common::connection;
+use crate::common::job::{Job, Needs};
 use crate::common::units::{parse_positive_duration, short_duration, since};
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format, Table};
@@ -130,7 +131,13 @@ pub struct Remove {
     pub timeout: Duration,
 }
 
-pub async fn run(global: &Global, command: Member) -> CommandResult {
+pub fn job(command: Member) -> Job {
+    let is_list = matches!(command, Member::List(_));
+    let job = Job::new(Needs::SUPERVISOR, command, run).also_on_any_etcd();
+    if is_list { job } else { job.changing_members() }
+}
+
+async fn run(global: &Global, command: Member) -> CommandResult {
     match command {
         Member::List(_) => list(global).await,
         Member::Add(command) => add(global, command).await,

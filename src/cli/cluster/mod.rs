@@ -24,7 +24,6 @@ pub mod status;
 pub mod surveyed;
 pub mod tls;
 pub mod up;
-pub mod upgrade;
 pub mod wait;
 
 use super::Global;
@@ -32,30 +31,7 @@ use super::Global;
 pub use status::endpoint as short_address;
 pub use up::warn_about_size;
 
-/// Subcommands of `kvctl cluster`.
-#[derive(Debug, clap::Subcommand)]
-#[command(after_help = "\
-Examples:
-  kvctl cluster up -n 5
-  kvctl cluster status
-  kvctl cluster down")]
-pub enum Cluster {
-    Up(up::Up),
-    Run(run::Run),
-    Down(down::Down),
-    Status(status::Status),
-    Wait(wait::Wait),
-    List(list::List),
-    Restart(restart::Restart),
-    Upgrade(upgrade::Upgrade),
-    Tls(tls::Tls),
-    Logs(logs::Logs),
-    Events(events::Events),
-    Fork(fork::Fork),
-    Recover(recover::Recover),
-}
-
 /// Returns the options for a command that ignores the endpoints in the environment.
-fn without_endpoints(global: &Global) -> Global {
+pub fn without_endpoints(global: &Global) -> Global {
     Global { remote: Default::default(), ..global.clone() }
 }

@@ -3,6 +3,7 @@
 use serde::Serialize;
 
 use crate::common::follower;
+use crate::common::job::{Job, Needs};
 use crate::failure::{Cause, CommandResult, Failure};
 use crate::output::{self, Format, Progress, WAITING_FOR_LEADER};
 use crate::{Global, cluster};
@@ -12,7 +13,7 @@ use kvraft_supervisor::launch;
 use kvraft_types::NodeId;
 
 /// Subcommands of `kvctl node`.
-#[derive(Debug, clap::Subcommand)]
+#[derive(Clone, Debug, clap::Subcommand)]
 #[command(after_help = "\
 Examples:
   kvctl node kill leader                SIGKILL; the supervisor restarts it
@@ -78,7 +79,11 @@ struct NodeOutput {
     nodes: Vec<NodeId>,
 }
 
-pub async fn run(global: &Global, command: Node) -> CommandResult {
+pub fn job(command: Node) -> Job {
+    Job::new(Needs::Hosts, command, run)
+}
+
+async fn run(global: &Global, command: Node) -> CommandResult {
     let (action, targets, done) = match command {
         Node::Start(targets) => (Action::Start, targets, "started"),
         Node::Stop(targets) => (Action::Stop, targets, "stopped"),

@@ -12,16 +12,18 @@ use serde::Serialize;
 
 use crate::Global;
 use crate::cluster::host_data::{FORCE_HINT, HostData, Replacement};
+use crate::cluster::standalone::service::BUMP;
 use crate::common::connection;
+use crate::common::job::{Job, Needs};
 use crate::common::units::parse_positive_duration;
 use crate::failure::maintenance::of_recovery;
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::output::{self, Format, Table, format_ids};
 use crate::storage::revision_bump::RevisionBump;
 use kvraft_config::{HostPort, PEER_PORT, PeerUrls};
+use kvraft_discovery::peer_connector::PeerConnector;
 use kvraft_handle::error::Runbook;
 use kvraft_handle::recovery::{Kept, PlannedRecovery, Proposal, RecoveryRequest};
-use kvraft_node::peer_connector::PeerConnector;
 use kvraft_supervisor::recover::{
     self, Comparison, HostChanges, Neighbours, RecoveryPlan, RecoveryResult, Survivor,
 };
@@ -106,7 +108,19 @@ struct ClusterRecoverOutput<'a> {
     backup: Option<PathBuf>,
 }
 
-pub async fn run(global: &Global, command: &Recover) -> CommandResult {
+pub fn job(command: Recover) -> Job {
+    if command.data.is_some() {
+        return Job::new(Needs::NoCluster, command, run);
+    }
+    let options: &[&str] = if command.dry_run { &["--dry-run"] } else { &BUMP };
+    Job::new(Needs::LocalCluster, command, run).instead(move |_, services, _| {
+        let recover = ["cluster", "recover", "--data", services.data()];
+        services.run_kvctl("a survivor", &[&recover, options].concat())
+    })
+}
+
+async fn run(global: &Global, command: Recover) -> CommandResult {
+    let command = &command;
     if let Some(path) = &command.data {
         return recover_host(global, command, path).await;
     }

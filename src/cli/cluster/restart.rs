@@ -7,6 +7,7 @@ use serde::Serialize;
 use tokio::time::Instant;
 
 use crate::Global;
+use crate::common::job::{Job, Needs};
 use crate::common::member_by_member::{self, Procedure};
 use crate::common::units::parse_positive_duration;
 use crate::failure::{CommandResult, Failure};
@@ -47,7 +48,12 @@ struct ClusterRestartOutput {
     seconds: f64,
 }
 
-pub async fn run(global: &Global, command: Restart) -> CommandResult {
+pub fn job(command: Restart) -> Job {
+    Job::new(Needs::LocalCluster, command, run)
+        .instead(|global, services, hosts| services.restart_all(global, hosts))
+}
+
+async fn run(global: &Global, command: Restart) -> CommandResult {
     let began = Instant::now();
     let report = |node| match global.output {
         Format::Table => output::line(format!("node {node} restarted")),
@@ -65,7 +71,7 @@ pub async fn run(global: &Global, command: Restart) -> CommandResult {
 }
 
 /// Names the edits of `cluster.toml` that a start of a node does not apply.
-pub(super) fn warn_about_edits(global: &Global) {
+pub fn warn_about_edits(global: &Global) {
     let Ok(directory) = global.cluster().directory() else { return };
     if global.remote.replaces_local_cluster() {
         return;
@@ -93,7 +99,7 @@ pub(super) fn warn_about_edits(global: &Global) {
 type Report<'a> = &'a dyn Fn(NodeId) -> Result<(), Failure>;
 
 /// Restarts the running nodes and returns them in that order.
-pub(super) async fn restart_all(
+pub async fn restart_all(
     global: &Global,
     options: RestartOptions,
     report: Report<'_>,

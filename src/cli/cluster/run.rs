@@ -15,13 +15,14 @@ use super::options::ClusterOptions;
 use super::up::warn_about_size;
 use crate::Global;
 use crate::common::interrupt::Interrupt;
+use crate::common::job::{Job, Needs};
+use crate::common::output_files::redirect_runs;
 use crate::common::subprocess;
 use crate::common::temporary_cluster::TemporaryCluster;
 use crate::common::units::parse_positive_duration;
 use crate::common::variables::variables;
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::output::Progress;
-use crate::testing::experiment::output_files::redirect_runs;
 use kvraft_config::Home;
 
 /// Name of the command as a client of the API server.
@@ -61,7 +62,11 @@ pub struct Run {
     pub command: Vec<OsString>,
 }
 
-pub async fn run(global: &Global, command: Run) -> CommandResult {
+pub fn job(command: Run) -> Job {
+    Job::new(Needs::NoCluster, command, run).with_own_cluster()
+}
+
+async fn run(global: &Global, command: Run) -> CommandResult {
     let mut interrupt = Interrupt::new()?;
     let mut config = command.cluster.config(global)?;
     let launcher = command.cluster.kubernetes.then(Launcher::new).transpose()?;

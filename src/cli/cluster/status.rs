@@ -7,6 +7,7 @@ use serde::Serialize;
 
 use super::{disk, ports, surveyed};
 use crate::Global;
+use crate::common::job::{Job, Needs};
 use crate::common::units::{self, short_duration};
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format, Table};
@@ -58,7 +59,11 @@ commit_micros), report_millis; engine (kvraft, etcd). For an etcd, see
 `kvctl help docs real-etcd`")]
 pub struct Status {}
 
-pub async fn run(global: &Global, _: Status) -> CommandResult {
+pub fn job(command: Status) -> Job {
+    Job::new(Needs::SUPERVISOR, command, run).also_on_any_etcd()
+}
+
+async fn run(global: &Global, _: Status) -> CommandResult {
     print_view(global, &global.cluster().observe().await?)?;
     Ok(0)
 }

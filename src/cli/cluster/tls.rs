@@ -7,13 +7,16 @@ use serde::Serialize;
 
 use super::restart::restart_all;
 use crate::Global;
+use crate::common::job::{Job, Needs};
 use crate::common::units::parse_positive_duration;
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format};
 use crate::security::certs;
+use kvraft_advice::Command;
 use kvraft_ca::{self as certificates, SUPERVISOR};
 use kvraft_config::{ClusterConfig, ClusterDirectory, TlsMode, replace_file};
 use kvraft_net::tls::{Credentials, TlsFiles, cluster_mode};
+use kvraft_supervisor::engine::Feature;
 use kvraft_supervisor::launch::{self, LaunchError, StartOptions};
 use kvraft_supervisor::rolling_restart::RestartOptions;
 
@@ -53,7 +56,17 @@ struct ClusterTlsOutput {
     mode: TlsMode,
 }
 
-pub async fn run(global: &Global, Tls { mode, timeout, yes }: Tls) -> CommandResult {
+pub fn job(command: Tls) -> Job {
+    Job::new(Needs::LocalCluster, command, run).with_feature(Feature::Tls, "cluster tls").instead(
+        |_, _, hosts| {
+            let names = Vec::from_iter(hosts.all().iter().map(|host| host.address.host()));
+            let create = Command::kvctl("certs hosts").arg(names.join(",")).words("--dir pki");
+            vec![format!("a host uses TLS unless it runs with --insecure; for its files: {create}")]
+        },
+    )
+}
+
+async fn run(global: &Global, Tls { mode, timeout, yes }: Tls) -> CommandResult {
     let (directory, config) = certs::cluster(global)?;
     if mode != TlsMode::Off {
         check_certificates(global, &directory, &config)?;

@@ -8,6 +8,7 @@ use super::settings::{self, new_config};
 use super::status::{self, Addresses};
 use crate::Global;
 use crate::common::interrupt::Interrupt;
+use crate::common::job::{Job, Needs};
 use crate::common::programs;
 use crate::common::units::{parse_positive_duration, short_duration};
 use crate::failure::{Cause, CommandResult, Exit, Failure};
@@ -112,6 +113,10 @@ pub struct Up {
     pub timeout: Duration,
     #[command(flatten)]
     pub engine: EngineOptions,
+}
+
+pub fn job(command: Up) -> Job {
+    Job::new(Needs::NoCluster, command, run).instead(|_, services, hosts| services.start_all(hosts))
 }
 
 pub async fn run(global: &Global, command: Up) -> CommandResult {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::{status, surveyed};
 use crate::Global;
+use crate::common::job::{Job, Needs};
 use crate::common::units::parse_positive_duration;
 use crate::failure::{CommandResult, Exit, Failure, explanation};
 use crate::output::{self, Format, Progress};
@@ -47,7 +48,11 @@ pub struct Wait {
     pub timeout: Duration,
 }
 
-pub async fn run(global: &Global, command: Wait) -> CommandResult {
+pub fn job(command: Wait) -> Job {
+    Job::new(Needs::Supervisor(command.timeout), command, run).also_on_any_etcd()
+}
+
+async fn run(global: &Global, command: Wait) -> CommandResult {
     let cluster = global.cluster();
     if let Some(host) = command.can_stop {
         cluster.require_supervisor("--can-stop")?;

@@ -6,10 +6,10 @@ use std::sync::{Arc, OnceLock};
 use crate::failure::{Exit, Failure};
 use crate::{Global, output};
 use kvraft_advice::Advice;
+use kvraft_config::LOGIN_FILE;
 use kvraft_kv::auth::AuthError;
 use kvraft_kv::refusal_text;
 use kvraft_net::login::Login;
-use kvraft_trial::users::LOGIN_FILE;
 
 const USER_VARIABLE: &str = "KVRAFT_USER";
 const PASSWORD_VARIABLE: &str = "KVRAFT_PASSWORD";

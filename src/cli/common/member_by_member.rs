@@ -16,6 +16,7 @@ use crate::output::Progress;
 use kvraft_supervisor::rolling_restart::Rank;
 
 /// The work of one command.
+#[expect(async_fn_in_trait, reason = "commands run on one thread")]
 pub trait Procedure {
     type Member: Display;
 
@@ -123,7 +124,7 @@ mod tests {
     /// Returns the members that were begun, and the message of the failure.
     fn play(leaders: [u8; 3], not_ready: Option<u8>, failing: Option<u8>) -> (Vec<u8>, String) {
         let mut script = Script { leaders, not_ready, failing, begun: Vec::new() };
-        let runtime = crate::runtime().unwrap();
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         let ran = tokio::task::LocalSet::new().block_on(&runtime, run(&mut script, vec![1, 2, 3]));
         (script.begun, ran.err().map(|failure| failure.message).unwrap_or_default())
     }

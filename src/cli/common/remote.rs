@@ -1,28 +1,14 @@
 //! Clusters that are named by their endpoints instead of by a directory on this machine.
 
 use std::cell::OnceCell;
-use std::path::Path;
 use std::rc::Rc;
-use std::time::Duration;
 
-use crate::cluster::Cluster;
-use crate::cluster::member::Member;
-use crate::cluster::standalone::{self, refusal};
-use crate::common::interrupt::Interrupt;
-use crate::common::{connection, requirements};
-use crate::failure::{CommandResult, Exit, Failure};
-use crate::output;
-use crate::storage::snapshot::Snapshot;
-use crate::testing::chaos::Chaos;
-use crate::{Command, Global, dispatch};
+use crate::failure::Failure;
 use kvraft_advice::Command as ShellCommand;
 use kvraft_config::{CLIENT_PORT, Endpoint, HostPort};
-use kvraft_handle::{ClusterHandle, HandleError};
+use kvraft_handle::ClusterHandle;
 use kvraft_net::tls::Credentials;
 use kvraft_supervisor::remote::Attachment;
-
-/// Time limit for finding out whether the endpoints belong to an etcd, which only advice needs.
-const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(2);
 
 const HEADING: &str = "Global options";
 
@@ -74,13 +60,18 @@ impl Remote {
         Ok(Remote { endpoints, arguments, ..Remote::default() })
     }
 
-    pub(crate) fn is_on_command_line(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_on_command_line(&self) -> bool {
         !self.arguments.endpoints.is_empty() || !self.arguments.ssh.is_empty()
     }
 
     /// True if the command line shows that the command is meant for the endpoints.
-    fn is_explicit(&self) -> bool {
+    pub(crate) fn is_explicit(&self) -> bool {
         self.is_on_command_line() || self.arguments.exec.is_some()
+    }
+
+    pub(crate) fn has_exec(&self) -> bool {
+        self.arguments.exec.is_some()
     }
 
     pub(crate) fn is_ssh(&self) -> bool {
@@ -132,161 +123,6 @@ impl Remote {
 pub(crate) fn with_leading_space(options: &ShellCommand) -> String {
     let options = options.to_string();
     if options.is_empty() { options } else { format!(" {options}") }
-}
-
-/// Use that a command makes of endpoints.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Use {
-    /// Connects to them as a client, or ignores those in the environment.
-    Client,
-    /// Needs a supervisor, which waits this long for a first node. Ctrl-C simply ends the command.
-    Supervisor(Duration),
-    /// Needs a supervisor, and handles Ctrl-C itself.
-    Session,
-    /// Needs the nodes' files or processes. A supervisor names their hosts, if a node answers.
-    Hosts,
-    /// Cannot work with them.
-    Refused,
-}
-
-fn use_of(global: &Global, command: &Command) -> Use {
-    use Command as C;
-    let remote = &global.remote;
-    // The command needs no existing cluster, so endpoints in the environment do not disturb it.
-    let local = if remote.is_on_command_line() { Use::Refused } else { Use::Client };
-    let is_explicit = remote.is_explicit();
-    let unless_local = |usage| if is_explicit || !prefers_local(global) { usage } else { local };
-    let is_node = |what: &str| connection::parse_node(what).is_ok();
-    let is_host = |what: &str| {
-        standalone::names_a_host(global, what) && (is_explicit || !Path::new(what).is_dir())
-    };
-    match command {
-        C::Cluster(Cluster::Wait(wait)) => Use::Supervisor(wait.timeout),
-        C::Chaos(Chaos::Run(run)) if run.up => local,
-        C::Verify(verify) if verify.cluster.up => local,
-        C::Chaos(Chaos::Lint(_) | Chaos::Drill(_) | Chaos::Test(_)) => local,
-        C::Top(_) | C::Verify(_) | C::Console(_) | C::Chaos(Chaos::Run(_)) => Use::Session,
-        C::Snapshot(Snapshot::Save(save)) if save.data.is_some() => local,
-        C::Cluster(Cluster::Status(_) | Cluster::Events(_))
-        | C::Snapshot(Snapshot::Now(_) | Snapshot::Save(_))
-        | C::Chaos(_)
-        | C::Member(_)
-        | C::Leader(_) => Use::Supervisor(Duration::ZERO),
-        C::Node(_) => Use::Hosts,
-        C::Doctor(_) if is_explicit => Use::Hosts,
-        C::Cluster(Cluster::Logs(_)) => unless_local(Use::Hosts),
-        C::Log(log) if is_node(log.what()) => unless_local(Use::Hosts),
-        C::Log(log) if is_host(log.what()) => Use::Hosts,
-        C::Audit(audit) if audit.data.is_none() => unless_local(Use::Hosts),
-        C::Cluster(Cluster::Recover(recover)) if recover.data.is_some() => local,
-        C::Cluster(Cluster::Up(_) | Cluster::Run(_) | Cluster::List(_)) => local,
-        C::Cluster(_) | C::Config(_) | C::Ops(_) => unless_local(Use::Refused),
-        C::Certs(certs) if certs.dir.is_none() => unless_local(Use::Refused),
-        C::Replay(replay) if is_node(&replay.what) => unless_local(Use::Refused),
-        C::Snapshot(_) | C::Certs(_) | C::Audit(_) | C::Log(_) | C::Sim(_) => local,
-        C::Replay(_) | C::Check(_) | C::Doctor(_) | C::Completions(_) => local,
-        _ => Use::Client,
-    }
-}
-
-/// True if the selected cluster exists on this machine. Commands that need a cluster's files then
-/// ignore the endpoints in the environment, as they did in every release, and say so.
-fn prefers_local(global: &Global) -> bool {
-    let exists = global.cluster().directory().is_ok_and(|it| it.path().exists());
-    if exists {
-        output::note(format!(
-            "this command ignores KVRAFT_ENDPOINTS, and uses the cluster `{}` of this machine",
-            global.name
-        ));
-    }
-    exists
-}
-
-/// Runs a command, with a supervisor of its own if it needs one for its endpoints.
-pub async fn run(global: &Global, command: Command) -> CommandResult {
-    let remote = &global.remote;
-    let usage = match remote.replaces_local_cluster() {
-        true => use_of(global, &command),
-        false if remote.arguments.exec.is_some() => {
-            return Err(Failure::usage("--exec needs --endpoints"));
-        }
-        false => Use::Client,
-    };
-    // A command line that is valid for a local cluster is no usage error.
-    let exit = if remote.is_explicit() { Exit::Usage } else { Exit::Failed };
-    let refuse = |failure| Failure { exit, ..failure };
-    if usage != Use::Client {
-        refuse_for_etcd(global, &command).await.map_err(refuse)?;
-    }
-    let timeout = match usage {
-        Use::Client => return dispatch(global, command).await,
-        Use::Refused => return Err(refuse(refusal::of_local_command(global, &command))),
-        Use::Supervisor(timeout) => timeout,
-        Use::Session => Duration::ZERO,
-        Use::Hosts => {
-            standalone::check_access(global, &command).map_err(refuse)?;
-            Duration::ZERO
-        }
-    };
-    // A signal must not kill the process, because the supervisor has a temporary directory.
-    let mut interrupt = Interrupt::new()?;
-    let interrupted = || Failure::new(Exit::Interrupted, "interrupted");
-    let attached = tokio::select! {
-        attached = attach(global, timeout) => attached,
-        () = interrupt.signalled() => return Err(interrupted()),
-    };
-    let is_change = matches!(&command, Command::Member(it) if !matches!(it, Member::List(_)))
-        || matches!(command, Command::Leader(_));
-    tokio::select! {
-        biased;
-        outcome = run_attached(global.clone(), attached, usage, command) => outcome,
-        () = interrupt.signalled(), if usage != Use::Session => Err(match is_change {
-            true => interrupted()
-                .suggest("the change may still happen", global.command("member list")),
-            false => interrupted(),
-        }),
-    }
-}
-
-/// Refuses the commands whose advice for kvraft's hosts would be wrong for an etcd.
-async fn refuse_for_etcd(global: &Global, command: &Command) -> Result<(), Failure> {
-    let what = match command {
-        Command::Audit(_) => "`kvctl audit`",
-        Command::Cluster(Cluster::Tls(_)) => "`kvctl cluster tls`",
-        _ => return Ok(()),
-    };
-    match tokio::time::timeout(IDENTIFY_TIMEOUT, global.cluster().endpoint_to_confirm()).await {
-        Ok(Some(_)) => Err(HandleError::NeedsKvraft { what: what.to_owned() }.into()),
-        _ => Ok(()),
-    }
-}
-
-async fn attach(global: &Global, timeout: Duration) -> Result<ClusterHandle, Failure> {
-    Ok(global.cluster().attach(global.remote.exec()?, timeout).await?)
-}
-
-async fn run_attached(
-    mut global: Global,
-    attached: Result<ClusterHandle, Failure>,
-    usage: Use,
-    command: Command,
-) -> CommandResult {
-    let cluster = match attached {
-        Err(failure) if usage == Use::Hosts && failure.exit != Exit::Usage => {
-            return standalone::run(&global, command, Some(failure)).await;
-        }
-        attached => attached?,
-    };
-    global.remote.handle = OnceCell::from(Rc::new(cluster));
-    requirements::check_supervisor(&global, &command)?;
-    if matches!(&command, Command::Cluster(Cluster::Events(events)) if !events.follow) {
-        let logs = global.command("cluster logs");
-        output::note(format!("events begin with this command; for earlier ones: {logs}"));
-    }
-    match usage {
-        Use::Hosts => standalone::run(&global, command, None).await,
-        _ => dispatch(&global, command).await,
-    }
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ use serde::Serialize;
 
 use crate::Global;
 use crate::common::connection::{self, ConnectOptions};
+use crate::common::job::{Job, Needs};
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::keys::key_encoding::{Encoding, JsonItem, JsonKey, printable};
 use crate::keys::put::read_value;
@@ -60,7 +61,11 @@ struct CasOutput<'a> {
     found: Option<JsonItem<'a>>,
 }
 
-pub async fn run(global: &Global, command: Cas) -> CommandResult {
+pub fn job(command: Cas) -> Job {
+    Job::new(Needs::Nodes, command, run)
+}
+
+async fn run(global: &Global, command: Cas) -> CommandResult {
     let key = command.encoding.parse_key(&command.key)?;
     let value = read_value(&command.new)?;
     let expected = match (&command.expect, command.expect_revision) {

@@ -7,6 +7,7 @@ use serde::Serialize;
 use crate::Global;
 use crate::common::confirmation::Confirmation;
 use crate::common::connection::{self, ClusterConnection, ConnectOptions};
+use crate::common::job::{Job, Needs};
 use crate::failure::{CommandResult, Failure};
 use crate::keys::key_encoding::{Encoding, JsonKey};
 use crate::keys::key_range::{RangeEnd, SelectedKeys};
@@ -70,7 +71,11 @@ struct RangeOutput {
     revision: Revision,
 }
 
-pub async fn run(global: &Global, command: Del) -> CommandResult {
+pub fn job(command: Del) -> Job {
+    Job::new(Needs::Nodes, command, run)
+}
+
+async fn run(global: &Global, command: Del) -> CommandResult {
     let RangeEnd { prefix, from_key } = command.breadth;
     if prefix || from_key || command.end.is_some() {
         let [key] = &command.keys[..] else {

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use crate::Global;
 use crate::common::etcd_connection::{self, EtcdConnectOptions, parse_ttl};
 use crate::common::interrupt::Interrupt;
+use crate::common::job::{Job, Needs};
 use crate::failure::{CommandResult, Failure};
 use crate::keys::held_lease;
 use crate::keys::key_encoding::{Encoding, JsonItem, printable};
@@ -49,7 +50,11 @@ pub struct Elect {
     pub reach: EtcdConnectOptions,
 }
 
-pub async fn run(global: &Global, command: Elect) -> CommandResult {
+pub fn job(command: Elect) -> Job {
+    Job::new(Needs::Nodes, command, run)
+}
+
+async fn run(global: &Global, command: Elect) -> CommandResult {
     let name = command.encoding.parse_key(&command.election)?;
     match &command.value {
         Some(value) => {

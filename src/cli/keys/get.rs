@@ -4,6 +4,7 @@ use serde::Serialize;
 
 use crate::Global;
 use crate::common::connection::{self, ClusterConnection, ConnectOptions, ReadOptions};
+use crate::common::job::{Job, Needs};
 use crate::common::listing::Listing;
 use crate::common::pages::Pages;
 use crate::failure::{CommandResult, Failure};
@@ -68,7 +69,11 @@ struct GetOutput<'a> {
     node: Option<NodeId>,
 }
 
-pub async fn run(global: &Global, command: Get) -> CommandResult {
+pub fn job(command: Get) -> Job {
+    Job::new(Needs::Nodes, command, run)
+}
+
+async fn run(global: &Global, command: Get) -> CommandResult {
     let keys = command.selection.keys(command.encoding)?;
     let cluster = connection::connect(global, &command.reach, command.freshness.node).await?;
     let consistency = command.freshness.consistency();

@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use crate::common::etcd_connection::{self, EtcdConnectOptions, parse_ttl};
 use crate::common::interrupt::Interrupt;
+use crate::common::job::{Job, Needs};
 use crate::common::subprocess;
 use crate::failure::{CommandResult, Failure};
 use crate::keys::held_lease::{self, HeldLease};
@@ -67,7 +68,11 @@ struct HeldLock {
     token: Revision,
 }
 
-pub async fn run(global: &Global, command: Lock) -> CommandResult {
+pub fn job(command: Lock) -> Job {
+    Job::new(Needs::Nodes, command, run)
+}
+
+async fn run(global: &Global, command: Lock) -> CommandResult {
     let name = command.encoding.parse_key(&command.lock)?;
     let mut interrupt = Interrupt::new()?;
     let etcd = etcd_connection::client(global, &command.reach)?;

@@ -11,6 +11,7 @@ use serde::Serialize;
 use crate::Global;
 use crate::common::connection::{self, ConnectOptions};
 use crate::common::etcd_connection::{EtcdConnectOptions, maintenance_client, parse_ttl};
+use crate::common::job::{Job, Needs};
 use crate::failure::{CommandResult, Failure};
 use crate::keys::key_encoding::{Encoding, JsonItem, JsonKey, parse_lease, printable};
 use crate::output::{self, Format};
@@ -107,7 +108,11 @@ struct PutResult {
     prev: Option<KeyValue>,
 }
 
-pub async fn run(global: &Global, mut command: Put) -> CommandResult {
+pub fn job(command: Put) -> Job {
+    Job::new(Needs::Nodes, command, run)
+}
+
+async fn run(global: &Global, mut command: Put) -> CommandResult {
     let key = command.encoding.parse_key(&command.key)?;
     let value = command.value.as_ref().map(read_value).transpose()?.unwrap_or_default();
     let shown = command.encoding.show(&key);

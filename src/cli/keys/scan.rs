@@ -7,6 +7,7 @@ use serde::Serialize;
 
 use crate::Global;
 use crate::common::connection::{self, ClusterConnection, ConnectOptions, ReadOptions};
+use crate::common::job::{Job, Needs};
 use crate::common::listing::Listing;
 use crate::common::pages::Pages;
 use crate::failure::{CommandResult, Failure};
@@ -69,7 +70,11 @@ struct CountOutput {
     node: Option<NodeId>,
 }
 
-pub async fn run(global: &Global, command: Scan) -> CommandResult {
+pub fn job(command: Scan) -> Job {
+    Job::new(Needs::Nodes, command, run)
+}
+
+async fn run(global: &Global, command: Scan) -> CommandResult {
     let range = range(&command)?;
     let cluster = connection::connect(global, &command.reach, command.freshness.node).await?;
     let consistency = command.freshness.consistency();

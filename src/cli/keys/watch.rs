@@ -5,6 +5,7 @@ use serde::Serialize;
 use crate::Global;
 use crate::common::etcd_connection::{self, EtcdConnectOptions};
 use crate::common::interrupt::Interrupt;
+use crate::common::job::{Job, Needs};
 use crate::failure::{CommandResult, Failure};
 use crate::keys::key_encoding::{Encoding, JsonItem, JsonKey, printable};
 use crate::keys::key_range::KeyRangeArgs;
@@ -63,7 +64,11 @@ struct WatchOutput<'a> {
     prev: Option<Option<JsonItem<'a>>>,
 }
 
-pub async fn run(global: &Global, command: Watch) -> CommandResult {
+pub fn job(command: Watch) -> Job {
+    Job::new(Needs::Nodes, command, run)
+}
+
+async fn run(global: &Global, command: Watch) -> CommandResult {
     let keys = command.selection.keys(command.encoding)?;
     let mut interrupt = Interrupt::new()?;
     let etcd = etcd_connection::client(global, &command.reach)?;

@@ -5,6 +5,7 @@ use serde::Serialize;
 use crate::Global;
 use crate::common::confirmation::Confirmation;
 use crate::common::etcd_connection::{self, EtcdConnectOptions};
+use crate::common::job::{Job, Needs};
 use crate::failure::CommandResult;
 use crate::output::{self, Format};
 use kvraft_etcd_client::pb::{AlarmMember, AlarmType};
@@ -62,7 +63,11 @@ struct AlarmRow {
     alarm: String,
 }
 
-pub async fn run(global: &Global, command: Alarm) -> CommandResult {
+pub fn job(command: Alarm) -> Job {
+    Job::new(Needs::Nodes, command, run)
+}
+
+async fn run(global: &Global, command: Alarm) -> CommandResult {
     let (Alarm::List(List { reach }) | Alarm::Disarm(Disarm { reach, .. })) = &command;
     let disarm = matches!(command, Alarm::Disarm(_));
     let etcd = etcd_connection::maintenance_client(global, reach).await?;

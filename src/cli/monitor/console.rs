@@ -5,6 +5,7 @@ use serde::Serialize;
 use crate::Global;
 use crate::common::browser;
 use crate::common::interrupt::Interrupt;
+use crate::common::job::{Job, Needs};
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format};
 use kvraft_ca::SUPERVISOR;
@@ -38,7 +39,11 @@ struct ConsoleOutput<'u> {
     url: &'u str,
 }
 
-pub async fn run(global: &Global, command: Console) -> CommandResult {
+pub fn job(command: Console) -> Job {
+    Job::new(Needs::Session, command, run)
+}
+
+async fn run(global: &Global, command: Console) -> CommandResult {
     let must_serve = global.cluster().is_supervisor_temporary();
     let mut interrupt = must_serve.then(Interrupt::new).transpose()?;
     let directory = global.cluster().directory()?;

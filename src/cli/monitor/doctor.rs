@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::Global;
+use crate::common::job::{Job, Needs};
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format, Progress};
 use kvraft_advice::{Advice, Kvctl};
@@ -36,7 +37,12 @@ commands (those of the advice, each as a line for a shell), host (only for the c
 host)")]
 pub struct Doctor {}
 
-pub async fn run(global: &Global, _: &Doctor) -> CommandResult {
+pub fn job(global: &Global, command: Doctor) -> Job {
+    let needs = if global.remote.is_explicit() { Needs::Hosts } else { Needs::NoCluster };
+    Job::new(needs, command, async |global, command| run(global, &command).await).also_on_any_etcd()
+}
+
+async fn run(global: &Global, _: &Doctor) -> CommandResult {
     let progress = Progress::spinner("running checks");
     // Endpoints in the environment do not apply to these checks.
     let has_endpoints = global.remote.replaces_local_cluster();

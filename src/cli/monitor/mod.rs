@@ -4,4 +4,3 @@ pub mod alarm;
 pub mod console;
 pub mod doctor;
 pub mod ops;
-pub mod top;

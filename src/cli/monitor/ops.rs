@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use serde::Serialize;
 
 use crate::Global;
+use crate::common::job::{Job, Needs};
 use crate::common::units::{short_duration, since};
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::output::{self, Format, Progress, Table};
@@ -121,7 +122,13 @@ impl ContainerOffer {
     }
 }
 
-pub async fn run(global: &Global, command: Ops) -> CommandResult {
+pub fn job(command: Ops) -> Job {
+    Job::new(Needs::LocalCluster, command, run).instead(|_, _, _| {
+        vec!["scrape port 2381 of each host, as in ops/prometheus/prometheus.yml".to_owned()]
+    })
+}
+
+async fn run(global: &Global, command: Ops) -> CommandResult {
     let request = match &command {
         Ops::Up(up) => up.request()?,
         Ops::Status(_) => MonitoringRequest::Look,

@@ -8,12 +8,14 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crate::Global;
+use crate::common::job::{Job, Needs};
 use crate::common::{connection, units};
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format, Progress, Table};
 use kvraft_access::{AuditLog, AuditRecord};
 use kvraft_advice::Command;
 use kvraft_handle::HandleError;
+use kvraft_supervisor::engine::Feature;
 use kvraft_text::units::timestamp;
 use kvraft_text::unix_millis;
 use kvraft_types::NodeId;
@@ -23,7 +25,7 @@ use kvraft_types::NodeId;
 /// While authentication is enabled, each node records the administration, logins, writes and
 /// refusals that it handles. `[clients.audit]` in cluster.toml adds reads, and limits the files.
 /// This command needs no login: --user selects the records of one user.
-#[derive(Debug, clap::Args)]
+#[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
   kvctl audit
@@ -56,7 +58,15 @@ pub struct Audit {
     pub lines: u32,
 }
 
-pub fn run(global: &Global, command: &Audit) -> CommandResult {
+pub fn job(command: Audit) -> Job {
+    if command.data.is_some() {
+        return Job::new(Needs::NoCluster, command, async |global, command| run(global, &command));
+    }
+    Job::new(Needs::NodeFiles, command, async |global, command| run(global, &command))
+        .with_feature(Feature::ReadableFiles, "audit")
+}
+
+fn run(global: &Global, command: &Audit) -> CommandResult {
     let files = files(global, command)?;
     let progress = Progress::count("reading the audit logs", files.len() as u64);
     let first = command.since.map_or(0, |age| unix_millis().saturating_sub(age.as_millis() as u64));

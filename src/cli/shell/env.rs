@@ -8,6 +8,7 @@ use serde::Serialize;
 use crate::Global;
 use crate::cluster::kubernetes;
 use crate::common::connection::{CLIENT_VARIABLE, is_named_client};
+use crate::common::job::{Job, Needs};
 use crate::common::variables::{
     TLS_VARIABLES, Variable, client_variables, endpoints, tls_files, urls, variables_for, voters,
 };
@@ -49,7 +50,11 @@ struct EnvOutput {
     variables: Vec<Variable>,
 }
 
-pub async fn run(global: &Global, command: Env) -> CommandResult {
+pub fn job(command: Env) -> Job {
+    Job::new(Needs::Anything, command, run)
+}
+
+async fn run(global: &Global, command: Env) -> CommandResult {
     let mut native = Vec::new();
     let (endpoints, tls) = if let Some(name) = &command.client {
         if global.remote.replaces_local_cluster() {

@@ -1,5 +1,4 @@
 //! Commands that tell a shell about kvctl and its cluster.
 
-pub mod completions;
 pub mod env;
 pub mod version;

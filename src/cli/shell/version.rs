@@ -3,6 +3,7 @@
 use serde::Serialize;
 
 use crate::Global;
+use crate::common::job::{Job, Needs};
 use crate::failure::CommandResult;
 use crate::output::{self, Format};
 use kvraft_observe::build_info;
@@ -25,7 +26,11 @@ struct VersionOutput {
     commit: &'static str,
 }
 
-pub fn run(global: &Global) -> CommandResult {
+pub fn job(command: Version) -> Job {
+    Job::new(Needs::Anything, command, async |global, _| run(global))
+}
+
+fn run(global: &Global) -> CommandResult {
     let version = env!("CARGO_PKG_VERSION");
     match global.output {
         Format::Json => output::json(&VersionOutput {

@@ -7,6 +7,7 @@ use serde::Serialize;
 use crate::Global;
 use crate::common::confirmation::Confirmation;
 use crate::common::connection::{self, ConnectOptions};
+use crate::common::job::{Job, Needs};
 use crate::failure::CommandResult;
 use crate::output::{self, Format, Progress};
 use kvraft_client::ClientError;
@@ -48,7 +49,11 @@ struct CompactOutput {
     revision: Revision,
 }
 
-pub async fn run(global: &Global, command: Compact) -> CommandResult {
+pub fn job(command: Compact) -> Job {
+    Job::new(Needs::Nodes, command, run)
+}
+
+async fn run(global: &Global, command: Compact) -> CommandResult {
     let cluster = connection::connect(global, &command.reach, None).await?;
     let risk = "A compaction discards history for good, and ends watches that still need it.";
     command.confirmation.ask(global, risk).await?;

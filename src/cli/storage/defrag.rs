@@ -9,6 +9,7 @@ use serde::Serialize;
 use crate::Global;
 use crate::common::confirmation::Confirmation;
 use crate::common::etcd_connection::{self, EtcdConnectOptions};
+use crate::common::job::{Job, Needs};
 use crate::common::member_by_member::{self, Procedure};
 use crate::common::units::{parse_positive_duration, short_duration};
 use crate::failure::explanation;
@@ -71,7 +72,11 @@ struct EndpointResult {
     error: Option<String>,
 }
 
-pub async fn run(global: &Global, command: Defrag) -> CommandResult {
+pub fn job(command: Defrag) -> Job {
+    Job::new(Needs::Nodes, command, run)
+}
+
+async fn run(global: &Global, command: Defrag) -> CommandResult {
     let timeout = command.timeout;
     let reach = EtcdConnectOptions { timeout: timeout.min(CALL_TIMEOUT) };
     let etcd = etcd_connection::maintenance_client(global, &reach).await?;

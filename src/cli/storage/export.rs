@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use tempfile::NamedTempFile;
 
 use crate::common::connection::{self, ConnectOptions, ReadOptions};
+use crate::common::job::{Job, Needs};
 use crate::common::pages::Pages;
 use crate::failure::{CommandResult, Failure};
 use crate::keys::key_encoding::JsonPair;
@@ -47,7 +48,11 @@ pub struct Export {
     pub reach: ConnectOptions,
 }
 
-pub async fn run(global: &Global, command: Export) -> CommandResult {
+pub fn job(command: Export) -> Job {
+    Job::new(Needs::Nodes, command, run)
+}
+
+async fn run(global: &Global, command: Export) -> CommandResult {
     let cluster = connection::connect(global, &command.reach, command.freshness.node).await?;
     let mut sink = Sink::open(command.file)?;
     let mut pages = Pages::with_prefix(command.prefix.into_bytes().into());

@@ -39,6 +39,7 @@ use tokio::time::{Instant, sleep_until};
 use crate::Global;
 use crate::common::connection::{self, ClusterConnection};
 use crate::common::interrupt::Interrupt;
+use crate::common::job::{Job, Needs};
 use crate::common::units::{parse_positive_duration, short_duration};
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::output::{self, Format, Progress};
@@ -128,7 +129,11 @@ struct ImportSummary {
     leases: u64,
 }
 
-pub async fn run(global: &Global, command: Import) -> CommandResult {
+pub fn job(command: Import) -> Job {
+    Job::new(Needs::Nodes, command, run)
+}
+
+async fn run(global: &Global, command: Import) -> CommandResult {
     let options = Options {
         timeout: command.timeout,
         max_in_flight: command.in_flight.into(),

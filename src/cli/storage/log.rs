@@ -5,6 +5,9 @@ use std::path::PathBuf;
 use serde::Serialize;
 
 use crate::Global;
+use crate::cluster::standalone::hosts::names_a_host;
+use crate::common::connection;
+use crate::common::job::{Job, Needs};
 use crate::common::node_or_directory;
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::output::{self, Format, Table};
@@ -18,7 +21,7 @@ const MAX_ATTEMPTS: u32 = 5;
 const MAX_RECORDS: usize = 1_000_000;
 
 /// Subcommands of `kvctl log`.
-#[derive(Debug, clap::Subcommand)]
+#[derive(Clone, Debug, clap::Subcommand)]
 #[command(after_help = "\
 Examples:
   kvctl log inspect 3                   show its contents
@@ -39,7 +42,7 @@ impl Log {
 }
 
 /// Show the contents of a node's log: segments, snapshots, damage; with --records every record
-#[derive(Debug, clap::Args)]
+#[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
   kvctl log inspect 3                            node 3 of the cluster, running or not
@@ -72,7 +75,7 @@ pub struct Inspect {
 }
 
 /// Read the whole log of a node and all its snapshots, and report damage
-#[derive(Debug, clap::Args)]
+#[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
   kvctl log verify 3
@@ -147,7 +150,19 @@ struct RecordRow {
     bytes: usize,
 }
 
-pub fn run(global: &Global, command: Log) -> CommandResult {
+pub fn job(global: &Global, command: Log) -> Job {
+    let what = command.what();
+    let is_host = names_a_host(global, what)
+        && (global.remote.is_explicit() || !std::path::Path::new(what).is_dir());
+    let needs = match connection::parse_node(what) {
+        Ok(_) => Needs::NodeFiles,
+        Err(_) if is_host => Needs::Hosts,
+        Err(_) => Needs::NoCluster,
+    };
+    Job::new(needs, command, async |global, command| run(global, command))
+}
+
+fn run(global: &Global, command: Log) -> CommandResult {
     let (what, range, verify) = match command {
         Log::Inspect(command) => {
             (command.what, command.records.then_some(command.from..=command.to), false)

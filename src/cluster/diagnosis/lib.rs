@@ -12,7 +12,7 @@ use std::fmt;
 
 use kvraft_advice::{Advice, Kvctl};
 use kvraft_control::health::ClusterReport;
-use kvraft_control::{ClusterStatus, NodeState, State};
+use kvraft_control::{ClusterStatus, State};
 use kvraft_health::{DatabaseSize, Health, HealthReport, Problem, ProblemKind};
 use kvraft_text::units::short_size;
 use kvraft_types::NodeId;

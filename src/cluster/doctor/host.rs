@@ -11,7 +11,7 @@ use super::finding::DoctorCheck;
 use kvraft_advice::Advice;
 use kvraft_control::NodeClient;
 use kvraft_control::health::{NodeReport, node_report};
-use kvraft_node::standalone::DataDirectory;
+use kvraft_node_files::DataDirectory;
 use kvraft_types::NodeId;
 
 /// Variable from which kvnode takes its directory.

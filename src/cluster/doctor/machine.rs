@@ -15,7 +15,7 @@ use kvraft_control::SupervisorClient;
 use kvraft_control::health::cluster_report;
 use kvraft_diagnosis::remedy::Store;
 use kvraft_diagnosis::{Access, Diagnosis};
-use kvraft_node::sandbox::{self, SANDBOX_VARIABLE, SandboxSupport};
+use kvraft_node_files::sandbox::{self, SANDBOX_VARIABLE, SandboxSupport};
 use kvraft_process::kernel;
 use kvraft_process::spawn::program;
 use kvraft_supervisor::{cluster_processes, leak_check};

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use crate::error::ReplayError;
 use kvraft_consensus::Consensus;
-use kvraft_node::recorder::spool::{Part, UnwrittenParts};
-use kvraft_node::recorder::{self, ring};
+use kvraft_node_files::ring;
+use kvraft_node_files::spool::{self, Part, UnwrittenParts};
 use kvraft_record::{MAX_FILE, Reader, Record, State, Unreadable, block};
 use kvraft_text::limited;
 
@@ -58,7 +58,7 @@ impl RecordingFiles {
         }
         // If a running node has meanwhile marked more than was read of the file, use the file as it
         // was read.
-        let left = recorder::unwritten_parts(&self.directory);
+        let left = spool::unwritten_parts(&self.directory);
         for UnwrittenParts { mark, parts } in
             left.map_err(|error| cannot_read(&self.directory, error))?
         {

@@ -54,7 +54,7 @@ impl<C: SimulatedCore> Node<C> {
 
     /// Returns true if the running node says that it has lost the end of its log.
     pub(crate) fn is_recovering(&self) -> bool {
-        self.replica.as_ref().is_some_and(Replica::is_recovering)
+        self.replica.as_ref().is_some_and(|replica| replica.is_recovering())
     }
 
     /// Returns true if the node would recover again after a power cut.

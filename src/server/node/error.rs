@@ -3,7 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
-use super::directory_lock::LockError;
+use kvraft_node_files::LockError;
 use kvraft_observe::{HttpError, MetricError};
 use kvraft_replica::Fatal;
 use kvraft_rpc::TransportError;

@@ -24,15 +24,13 @@ use super::peers::Peers;
 use kvraft_chaos::link::Policy;
 use kvraft_chaos::{FaultId, FaultTable, link_faults};
 use kvraft_consensus::Lie;
+pub use kvraft_node_files::FAULTS_FILE;
 use kvraft_peer::WireFormat;
 use kvraft_storage::DiskFaultInjector;
 use kvraft_text::unix_millis;
 use kvraft_types::{Instant, NodeId};
 
 const LOG_TARGET: &str = "kvraft::node::faults";
-
-/// Name of the file in the node's directory.
-pub const FAULTS_FILE: &str = "faults.json";
 
 /// Maximum time until a change of the calendar clock is noticed.
 const MAX_SLEEP: Duration = Duration::from_millis(500);

@@ -22,10 +22,9 @@ mod small_files;
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, File};
 use std::io;
 use std::os::fd::AsFd;
-use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::mpsc::{Receiver, TryRecvError};
@@ -47,6 +46,7 @@ use kvraft_storage::file_disk::watch::{
 };
 use small_files::SmallFiles;
 
+use kvraft_node_files::create_directory;
 pub(crate) use rescue::Rescue;
 pub(crate) use save::{Ending, MemoryState};
 
@@ -232,14 +232,6 @@ fn report_set_aside(paths: &[PathBuf]) {
 fn own_stderr(directory: &Path) -> Option<File> {
     let file = File::from(io::stderr().as_fd().try_clone_to_owned().ok()?);
     accident_of(&directory.join(STDERR_FILE), &file).is_none().then_some(file)
-}
-
-/// Creates a directory if it is missing. Never creates its parent: somebody has deleted that.
-pub(crate) fn create_directory(path: &Path) -> io::Result<()> {
-    match DirBuilder::new().mode(0o700).create(path) {
-        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
-        created => created,
-    }
 }
 
 /// Returns a value that changes whenever one of `directories`, or a file in it, does.

@@ -28,12 +28,12 @@ use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 
 use super::hosting::KnownHosts;
-use super::peer_connector::is_local;
 use super::send_queue::QueuedMessage;
 use super::sender::PeerLink;
 use kvraft_chaos::link::{Class, Counters, Link, Policy, delayed_bulk, set_faults, urgent_delay};
 use kvraft_config::{Address, PeerUrls};
 use kvraft_control::LinkTraffic;
+use kvraft_discovery::peer_connector::is_local;
 use kvraft_limits::Limits;
 use kvraft_net::tls::Credentials;
 use kvraft_peer::{WireFormat, size};

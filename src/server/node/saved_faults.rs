@@ -9,10 +9,8 @@ use super::faults::{FAULTS_FILE, Faults};
 use kvraft_chaos::FaultTable;
 use kvraft_chaos::released::NodeFault;
 use kvraft_config::replace_file;
+pub use kvraft_node_files::LEDGER_FILE;
 use kvraft_text::unix_millis;
-
-/// Name of the ledger's file in the node's directory.
-pub const LEDGER_FILE: &str = "fault-ledger.json";
 
 /// Faults of the whole cluster, as the last operator described them.
 #[derive(Default, Serialize, Deserialize)]

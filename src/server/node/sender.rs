@@ -47,9 +47,9 @@ use prometheus::Histogram;
 use tokio::sync::Notify;
 use tokio::time::MissedTickBehavior;
 
-use super::peer_connector::PeerConnector;
 use super::send_queue::{BatchLimits, OutgoingBatch, QueuedMessage, SendQueue, SendQueueLimits};
 use kvraft_config::PeerUrls;
+use kvraft_discovery::peer_connector::PeerConnector;
 use kvraft_net::rate_limit::LogThrottle;
 use kvraft_net::tls::{Credentials, until_rejected};
 use kvraft_peer::{self as peer_messages, WireFormat};

@@ -56,3 +56,6 @@ pub use storage::Storage;
 pub use timeout_mode::TimeoutMode;
 pub use tls::{NodeTls, TlsMode, TlsSettings};
 pub use transport::Transport;
+
+/// File in a cluster's directory with the login that a run of `verify` has added, until it ends.
+pub const LOGIN_FILE: &str = "verify-login.json";

@@ -30,6 +30,21 @@ fn a_crate_depends_only_on_those_that_the_docs_list_after_it() {
     }
 }
 
+/// Returns the crates that `name` needs directly.
+fn needed_by(name: &str, crates: &[(String, String)]) -> BTreeSet<String> {
+    let (_, directory) = crates.iter().find(|(listed, _)| listed == name).expect(name);
+    let manifest = fs::read_to_string(format!("{directory}/Cargo.toml")).unwrap();
+    let direct = manifest.lines().filter_map(|line| line.strip_prefix("kvraft-"));
+    direct.map(|line| line.split(['.', ' ']).next().unwrap().to_owned()).collect()
+}
+
+#[test]
+fn only_the_programs_wait_for_the_node() {
+    let crates = documented_crates();
+    let users = crates.iter().filter(|(name, _)| needed_by(name, &crates).contains("node"));
+    assert_eq!(Vec::from_iter(users.map(|(name, _)| name)), ["etcd-member"]);
+}
+
 /// With the order of the crates, this means that no two groups depend on each other.
 #[test]
 fn the_docs_list_the_crates_of_a_group_together() {

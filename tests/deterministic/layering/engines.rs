@@ -14,11 +14,13 @@ const HIDDEN_PATHS: &[[&str; 2]] = &[["kvraft_config", "etcd"], ["kvraft_etcd_cl
 
 #[test]
 fn commands_cannot_ask_for_the_engine() {
-    let manifest: toml::Table = fs::read_to_string("src/cli/Cargo.toml").unwrap().parse().unwrap();
-    for name in HIDDEN_CRATES {
-        assert!(manifest["dependencies"].get(name).is_none(), "cli depends on {name}");
+    for directory in ["src/cli", "src/kvctl"] {
+        let manifest = fs::read_to_string(format!("{directory}/Cargo.toml")).unwrap();
+        for name in HIDDEN_CRATES {
+            assert!(!manifest.contains(name), "{directory} depends on {name}");
+        }
     }
-    for (name, text) in sources(&["src/cli"]) {
+    for (name, text) in sources(&["src/cli", "src/kvctl"]) {
         for reference in references(&module_of(&name)[1..], &text) {
             let is_hidden = |path: &[&str; 2]| reference.path.iter().take(2).eq(path);
             let line = reference.line;

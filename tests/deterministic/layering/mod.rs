@@ -121,7 +121,7 @@ fn the_core_is_deterministic() {
 const ENABLES_BUGS: &[&str] = &[
     "src/base/known-bugs",
     "src/lab/sim/",
-    "src/cli/testing/sim/",
+    "src/kvctl/sim/",
     "src/learn/stepper/",
     ONLY_WITH_MUSEUM,
 ];

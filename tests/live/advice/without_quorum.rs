@@ -75,7 +75,7 @@ fn names(command: &clap::Command, parent: &str) -> BTreeSet<String> {
 
 #[test]
 fn no_command_is_left_out() {
-    let mut missing = names(&kvraft_cli::Arguments::command(), "");
+    let mut missing = names(&kvraft_kvctl::Arguments::command(), "");
     let lines = [READS, WRITES, OTHERS].concat();
     missing.retain(|name| !lines.iter().any(|line| format!("{line} ").starts_with(name)));
     missing.retain(|name| !EXEMPT.split(", ").any(|group| name.starts_with(&format!("{group} "))));

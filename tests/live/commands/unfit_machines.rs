@@ -125,5 +125,5 @@ fn a_plain_cargo_test_covers_every_crate_of_the_product() {
     let omitted = packages.filter(|it| !defaults.contains(&it["id"]));
     let mut omitted = Vec::from_iter(omitted.map(|it| it["name"].as_str().unwrap()));
     omitted.sort();
-    assert_eq!(omitted, ["kvraft-bench", "kvraft-fuzz", "kvraft-protogen"]);
+    assert_eq!(omitted, ["kvraft-bench", "kvraft-fuzz", "kvraft-kvnode", "kvraft-protogen"]);
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kvraft_cli::command_line;
+use kvraft_kvctl::command_line;
 use serde::Deserialize;
 
 use crate::released::{RELEASES, fixture};

@@ -17,6 +17,7 @@ use self::line::LogLine;
 use self::merge::LogMerger;
 use self::tail::Tail;
 use crate::Global;
+use crate::common::job::{Job, Needs};
 use crate::common::{connection, units};
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format};
@@ -38,7 +39,7 @@ const POLLS_PER_RESCAN: u32 = 10;
 ///
 /// For a standalone cluster, --ssh reads the journal of the unit kvraft on each host, and --exec
 /// with kubectl the log of each pod. Each line then names its host. Nodes may be down.
-#[derive(Debug, clap::Args)]
+#[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
   kvctl cluster logs
@@ -93,7 +94,11 @@ fn parse_level(text: &str) -> Result<Level, String> {
     text.parse().map_err(|_| format!("`{text}` is not one of error, warn, info, debug, trace"))
 }
 
-pub async fn run(global: &Global, command: Logs) -> CommandResult {
+pub fn job(command: Logs) -> Job {
+    Job::new(Needs::NodeFiles, command, run)
+}
+
+async fn run(global: &Global, command: Logs) -> CommandResult {
     let directory = global.cluster().directory()?;
     let mut files = LogFiles::default();
     files.update(global, &directory, command.node)?;

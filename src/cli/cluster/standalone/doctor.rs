@@ -12,7 +12,7 @@ use crate::output::Progress;
 use kvraft_control::health::STATUS_PROVES_NOTHING;
 use kvraft_doctor::{DATA_VARIABLE, DoctorCheck};
 use kvraft_handle::Findings;
-use kvraft_node::standalone::DataDirectory;
+use kvraft_node_files::DataDirectory;
 
 pub async fn run(global: &Global, hosts: &Hosts, unreachable: Option<Failure>) -> CommandResult {
     let shell = Shell::of(global)?;

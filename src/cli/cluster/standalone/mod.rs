@@ -1,51 +1,59 @@
 //! Commands that need a node's files or its process, on a standalone cluster.
 //!
-//! Those are on the hosts. A command that only reads runs there, through the [`Shell`] that
+//! Those are on the hosts. A command that only reads runs there, through the shell that
 //! `--ssh` or `--exec` names. A command that changes a process belongs to systemd or Kubernetes, so
 //! it is [refused](refusal) with the command that does the job.
 
 mod doctor;
 mod files;
-mod hosts;
+pub mod hosts;
 mod journal;
 mod logs;
 pub mod refusal;
-mod service;
+pub mod service;
 mod shell;
 
-use crate::cluster::Cluster;
-use crate::failure::{CommandResult, Failure};
-use crate::{Command, Global};
+use crate::Global;
+use crate::cluster::logs::Logs;
+use crate::cluster::node::Node;
+use crate::common::job::{OnHosts, Running};
+use crate::failure::Failure;
+use crate::security::audit::Audit;
+use crate::storage::log::Log;
 use hosts::Hosts;
 use shell::Shell;
 
-pub use hosts::names_a_host;
+pub enum HostCommand {
+    Doctor,
+    Node(Node),
+    Logs(Logs),
+    Log(Log),
+    Audit(Audit),
+}
 
-/// Refuses a command that needs a shell on the hosts and has none. It contacts no host.
-pub fn check_access(global: &Global, command: &Command) -> Result<(), Failure> {
-    match command {
-        Command::Doctor(_) | Command::Node(_) => Ok(()),
-        _ => shell(global, command).map(drop),
+impl OnHosts for HostCommand {
+    fn check_access(&self, global: &Global) -> Result<(), Failure> {
+        match self {
+            HostCommand::Doctor | HostCommand::Node(_) => Ok(()),
+            _ => shell(global, self).map(drop),
+        }
+    }
+
+    fn run<'a>(&'a self, global: &'a Global, unreachable: Option<Failure>) -> Running<'a> {
+        Box::pin(async move {
+            let hosts = &Hosts::of(global);
+            let shell = || shell(global, self);
+            match self {
+                HostCommand::Doctor => doctor::run(global, hosts, unreachable).await,
+                HostCommand::Node(node) => Err(refusal::of_node_command(global, hosts, node).await),
+                HostCommand::Logs(logs) => logs::run(global, &shell()?, hosts, logs).await,
+                HostCommand::Log(log) => files::log(global, &shell()?, hosts, log).await,
+                HostCommand::Audit(audit) => files::audit(global, &shell()?, hosts, audit).await,
+            }
+        })
     }
 }
 
-/// Runs `command` on the hosts. `unreachable` is the reason why no node has answered, if none has.
-pub async fn run(global: &Global, command: Command, unreachable: Option<Failure>) -> CommandResult {
-    let hosts = Hosts::of(global);
-    match &command {
-        Command::Doctor(_) => doctor::run(global, &hosts, unreachable).await,
-        Command::Node(node) => Err(refusal::of_node_command(global, &hosts, node).await),
-        Command::Cluster(Cluster::Logs(logs)) => {
-            logs::run(global, &shell(global, &command)?, &hosts, logs).await
-        }
-        Command::Log(log) => files::log(global, &shell(global, &command)?, &hosts, log).await,
-        Command::Audit(audit) => {
-            files::audit(global, &shell(global, &command)?, &hosts, audit).await
-        }
-        _ => Err(refusal::of_local_command(global, &command)),
-    }
-}
-
-fn shell(global: &Global, command: &Command) -> Result<Shell, Failure> {
+fn shell(global: &Global, command: &HostCommand) -> Result<Shell, Failure> {
     Shell::of(global)?.map_err(|missing| refusal::without_shell(global, command, missing))
 }

@@ -4,31 +4,18 @@ use std::fmt::Display;
 
 use tracing::Level;
 
+use super::HostCommand;
 use super::files::{audit_arguments, log_arguments};
 use super::hosts::{Host, Hosts};
-use super::service::Services;
+use super::service::{Services, manual, with_hints};
 use super::shell::MissingShell;
-use crate::cluster::Cluster;
+use crate::Global;
 use crate::cluster::logs::Logs;
 use crate::cluster::node::Node;
-use crate::common::{connection, follower};
+use crate::common::follower;
 use crate::failure::Failure;
-use crate::storage::snapshot::Snapshot;
-use crate::{Command, Global};
-use kvraft_advice::{Advice, Command as ShellCommand, Kvctl};
 use kvraft_chaos::{NodeSelector, select_nodes};
 use kvraft_control::{Action, State};
-
-/// Options that keep revisions and fencing tokens growing when data is replaced.
-const BUMP: [&str; 3] = ["--bump-revision", "1000000000", "--mark-compacted"];
-
-fn manual() -> String {
-    Advice::run("for clusters on other machines, see", ShellCommand::manual("deploy")).into()
-}
-
-fn with_hints(failure: Failure, hints: Vec<String>) -> Failure {
-    hints.into_iter().fold(failure, Failure::next).next(manual())
-}
 
 /// Returns the two forms of a command that reach the hosts.
 pub fn with_shell(global: &Global, arguments: &[impl Display]) -> Vec<String> {
@@ -44,23 +31,23 @@ pub fn with_shell(global: &Global, arguments: &[impl Display]) -> Vec<String> {
 }
 
 /// Refuses a command that reads files on the hosts.
-pub fn without_shell(global: &Global, command: &Command, missing: MissingShell) -> Failure {
+pub fn without_shell(global: &Global, command: &HostCommand, missing: MissingShell) -> Failure {
     let services = Services::of(global);
     let (arguments, by_hand) = match command {
-        Command::Cluster(Cluster::Logs(logs)) => {
+        HostCommand::Logs(logs) => {
             (logs_arguments(logs), services.read_log(logs.line_limit(), logs.follow))
         }
-        Command::Log(log) => {
+        HostCommand::Log(log) => {
             let on_host = log_arguments(log, services.data());
             (log_arguments(log, log.what()), services.run_kvctl("its host", &on_host))
         }
-        Command::Audit(audit) => {
+        HostCommand::Audit(audit) => {
             let mut arguments = audit_arguments(global, audit);
             let on_host = [&arguments[..], &[format!("--data={}", services.data())]].concat();
             arguments.extend(audit.node.map(|node| format!("--node={node}")));
             (arguments, services.run_kvctl("each host", &on_host))
         }
-        _ => return of_local_command(global, command),
+        HostCommand::Doctor | HostCommand::Node(_) => unreachable!("these need no shell"),
     };
     let (why, hints) = match missing {
         MissingShell::NotGiven => {
@@ -86,59 +73,6 @@ fn logs_arguments(logs: &Logs) -> Vec<String> {
     words.push(format!("--lines={}", logs.line_limit()));
     words.extend(logs.follow.then(|| "--follow".to_owned()));
     words
-}
-
-/// Refuses a command that works only with the files or processes of this machine.
-pub fn of_local_command(global: &Global, command: &Command) -> Failure {
-    let hosts = Hosts::of(global);
-    let services = Services::of(global);
-    let data = services.data();
-    let hints = match command {
-        Command::Cluster(Cluster::Up(_)) => services.start_all(&hosts),
-        Command::Cluster(Cluster::Down(_)) => services.stop_all(&hosts),
-        Command::Cluster(Cluster::Restart(_)) => services.restart_all(global, &hosts),
-        Command::Cluster(Cluster::List(_)) => {
-            vec![format!("list the hosts: {}", global.command("member list"))]
-        }
-        Command::Cluster(Cluster::Fork(fork)) => {
-            let save = global.command("snapshot save fork.snap");
-            let restore = Kvctl::named(&fork.new).command("snapshot restore fork.snap");
-            vec![format!("copy the data to this machine: {save} && {restore}")]
-        }
-        Command::Cluster(Cluster::Tls(_)) => {
-            let names = Vec::from_iter(hosts.all().iter().map(|host| host.address.host()));
-            let create = ShellCommand::kvctl("certs hosts").arg(names.join(",")).words("--dir pki");
-            vec![format!("a host uses TLS unless it runs with --insecure; for its files: {create}")]
-        }
-        Command::Cluster(Cluster::Recover(recover)) if recover.data.is_none() => {
-            let options: &[&str] = if recover.dry_run { &["--dry-run"] } else { &BUMP };
-            let arguments = [&["cluster", "recover", "--data", data][..], options].concat();
-            services.run_kvctl("a survivor", &arguments)
-        }
-        Command::Snapshot(Snapshot::Restore(restore)) if restore.data.is_none() => {
-            let file = restore.file.to_string_lossy();
-            let place = ["snapshot", "restore", &file, "--data", data, "--host", "HOST"];
-            services.run_kvctl("HOST, once no node has a log", &[&place[..], &BUMP].concat())
-        }
-        Command::Certs(certs) if certs.dir.is_none() => {
-            vec!["name the directory of `kvctl certs hosts` instead: --dir pki".to_owned()]
-        }
-        Command::Replay(replay) if connection::parse_node(&replay.what).is_ok() => {
-            services.run_kvctl("its host", &["replay", data])
-        }
-        Command::Config(_) => {
-            vec!["a standalone node reads the file of `kvnode run --settings`".to_owned()]
-        }
-        Command::Ops(_) => {
-            vec!["scrape port 2381 of each host, as in ops/prometheus/prometheus.yml".to_owned()]
-        }
-        _ => Vec::new(),
-    };
-    let why = match hints.is_empty() {
-        true => "this command works only on this machine: omit the endpoints",
-        false => "this command works only on this machine, and the endpoints name other hosts",
-    };
-    with_hints(Failure::usage(why), hints)
 }
 
 /// Refuses `kvctl member add`.

@@ -3,7 +3,12 @@
 use super::hosts::{Host, Hosts};
 use super::shell::{Shell, command_line};
 use crate::Global;
+use crate::failure::Failure;
+use kvraft_advice::{Advice, Command as ShellCommand};
 use kvraft_control::Action;
+
+/// Options that keep revisions and fencing tokens growing when data is replaced.
+pub const BUMP: [&str; 3] = ["--bump-revision", "1000000000", "--mark-compacted"];
 
 /// Service managers that may run the nodes. Without `--ssh` or `--exec`, it may be either.
 pub struct Services {
@@ -127,4 +132,12 @@ fn release(hosts: &Hosts) -> &str {
 fn hints(systemd: Option<String>, kubernetes: Option<String>) -> Vec<String> {
     let systemd = systemd.map(|command| format!("with systemd: {command}"));
     systemd.into_iter().chain(kubernetes.map(|it| format!("with Kubernetes: {it}"))).collect()
+}
+
+pub fn manual() -> String {
+    Advice::run("for clusters on other machines, see", ShellCommand::manual("deploy")).into()
+}
+
+pub fn with_hints(failure: Failure, hints: Vec<String>) -> Failure {
+    hints.into_iter().fold(failure, Failure::next).next(manual())
 }

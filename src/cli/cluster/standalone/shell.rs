@@ -15,7 +15,7 @@ use tokio::process::{Child, ChildStdout, Command};
 use super::hosts::Host;
 use crate::Global;
 use crate::failure::Failure;
-use kvraft_node::standalone::DataDirectory;
+use kvraft_node_files::DataDirectory;
 
 /// Time limit for a command that reads little. Without one, ssh waits minutes for a dead host.
 const TIMEOUT: Duration = Duration::from_secs(30);

@@ -8,6 +8,7 @@ use serde::Serialize;
 
 use crate::Global;
 use crate::common::etcd_connection::{self, EtcdConnectOptions, parse_ttl};
+use crate::common::job::{Job, Needs};
 use crate::failure::{CommandResult, Failure};
 use crate::keys::key_encoding::{Encoding, JsonKey, format_lease, parse_lease};
 use crate::output::{self, Format};
@@ -129,7 +130,11 @@ struct ListOutput {
     leases: Vec<String>,
 }
 
-pub async fn run(global: &Global, command: Lease) -> CommandResult {
+pub fn job(command: Lease) -> Job {
+    Job::new(Needs::Nodes, command, run)
+}
+
+async fn run(global: &Global, command: Lease) -> CommandResult {
     match command {
         Lease::Grant(command) => grant(global, command).await,
         Lease::Revoke(command) => revoke(global, command).await,

@@ -8,6 +8,7 @@ use std::io::{BufRead, IsTerminal, Write};
 use std::path::PathBuf;
 
 use crate::common::connection::{self, ConnectOptions};
+use crate::common::job::{Job, Needs};
 use crate::failure::{CommandResult, Failure};
 use crate::keys::key_encoding::Encoding;
 use crate::keys::put::read_input;
@@ -69,7 +70,11 @@ pub struct Txn {
     pub reach: ConnectOptions,
 }
 
-pub async fn run(global: &Global, command: Txn) -> CommandResult {
+pub fn job(command: Txn) -> Job {
+    Job::new(Needs::Nodes, command, run)
+}
+
+async fn run(global: &Global, command: Txn) -> CommandResult {
     let parts = match command.file.filter(|file| file.as_os_str() != "-") {
         Some(file) => {
             let what = format!("`{}`", file.display());

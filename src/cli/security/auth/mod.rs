@@ -8,6 +8,7 @@ use serde::Serialize;
 use crate::Global;
 use crate::common::confirmation::Confirmation;
 use crate::common::etcd_connection::{self, EtcdConnectOptions};
+use crate::common::job::{Job, Needs};
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format};
 use kvraft_etcd_client::Client;
@@ -74,7 +75,11 @@ struct StatusOutput {
     revision: Option<u64>,
 }
 
-pub async fn run(global: &Global, command: Auth) -> CommandResult {
+pub fn job(command: Auth) -> Job {
+    Job::new(Needs::Nodes, command, run)
+}
+
+async fn run(global: &Global, command: Auth) -> CommandResult {
     let reach = match &command {
         Auth::Enable(switch) | Auth::Disable(switch) => &switch.reach,
         Auth::Status(reach) | Auth::Token(reach) => reach,

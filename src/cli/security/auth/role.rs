@@ -7,6 +7,7 @@ use serde_json::json;
 use super::{parse_name, report, report_names};
 use crate::Global;
 use crate::common::etcd_connection::{self, EtcdConnectOptions};
+use crate::common::job::{Job, Needs};
 use crate::failure::CommandResult;
 use crate::keys::key_encoding::{Encoding, serialize_bytes_entry};
 use crate::keys::key_range::KeyRangeArgs;
@@ -109,7 +110,11 @@ pub enum Access {
     Readwrite,
 }
 
-pub async fn run(global: &Global, command: Role) -> CommandResult {
+pub fn job(command: Role) -> Job {
+    Job::new(Needs::Nodes, command, run)
+}
+
+async fn run(global: &Global, command: Role) -> CommandResult {
     let RoleName { role, reach } = match &command {
         Role::List(reach) => {
             let etcd = etcd_connection::client(global, reach)?;

@@ -5,6 +5,7 @@ use serde_json::json;
 use super::{parse_name, report, report_names};
 use crate::Global;
 use crate::common::etcd_connection::{self, EtcdConnectOptions};
+use crate::common::job::{Job, Needs};
 use crate::common::login_options::new_password;
 use crate::failure::CommandResult;
 use crate::keys::key_encoding;
@@ -99,7 +100,11 @@ pub struct UserAndRole {
     pub role: String,
 }
 
-pub async fn run(global: &Global, command: User) -> CommandResult {
+pub fn job(command: User) -> Job {
+    Job::new(Needs::Nodes, command, run)
+}
+
+async fn run(global: &Global, command: User) -> CommandResult {
     let UserName { user, reach } = match &command {
         User::List(reach) => {
             let etcd = etcd_connection::client(global, reach)?;

@@ -6,6 +6,7 @@ mod replaced_directories;
 use serde::Serialize;
 
 use crate::Global;
+use crate::common::job::{Job, Needs};
 use crate::common::units::timestamp;
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format, Table};
@@ -54,7 +55,16 @@ pub fn provide(
         .map_err(|it| explain(global, it))
 }
 
-pub async fn run(global: &Global, CertsCommand { dir, command }: CertsCommand) -> CommandResult {
+pub fn job(command: CertsCommand) -> Job {
+    if command.dir.is_some() {
+        return Job::new(Needs::NoCluster, command, run);
+    }
+    Job::new(Needs::LocalCluster, command, run).instead(|_, _, _| {
+        vec!["name the directory of `kvctl certs hosts` instead: --dir pki".to_owned()]
+    })
+}
+
+async fn run(global: &Global, CertsCommand { dir, command }: CertsCommand) -> CommandResult {
     let (directory, config) = match (&dir, &command) {
         (None, Certs::Hosts(_)) => return Err(Failure::usage("name a directory with --dir")),
         (Some(_), Certs::Init(_)) => return Err(Failure::usage("with --dir, use `certs hosts`")),

@@ -12,7 +12,7 @@ use kvraft_ca::node_name;
 use kvraft_config::{ClusterDirectory, TlsMode};
 use kvraft_control::NodeState;
 use kvraft_net::tls::cluster_mode;
-use kvraft_node::sandbox::{self, SandboxSupport};
+use kvraft_node_files::sandbox::{self, SandboxSupport};
 use kvraft_supervisor::engine::Feature;
 use kvraft_supervisor::launch;
 

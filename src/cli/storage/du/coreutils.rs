@@ -4,11 +4,9 @@
 //! `-h` is an ordinary flag here. It asks for the help unless `-s` or `--depth` shows the habit of
 //! coreutils.
 
-use clap::error::ErrorKind;
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
-
-use crate::command_line::{self, Parsed};
 
 const SUMMARIZE: &str = "summarize";
 const HUMAN_READABLE: &str = "human-readable";
@@ -49,9 +47,9 @@ impl FromArgMatches for SummaryOption {
     }
 }
 
+/// Asks the parser of the whole command line for this command's help.
 fn help() -> clap::Error {
-    match command_line::parse(&["du".into(), "--help".into()]) {
-        Parsed::Message(help) => help,
-        _ => clap::Error::new(ErrorKind::DisplayHelp),
-    }
+    let mut request = clap::Error::new(ErrorKind::DisplayHelp);
+    request.insert(ContextKind::Custom, ContextValue::String("du".to_owned()));
+    request
 }

@@ -17,6 +17,7 @@ use super::snapshot::decryption::Decryption;
 use super::snapshot::with_progress;
 use crate::Global;
 use crate::common::connection::{self, ConnectOptions, ReadOptions};
+use crate::common::job::{Job, Needs};
 use crate::common::pages::Pages;
 use crate::common::units::short_size;
 use crate::failure::{CommandResult, Failure};
@@ -111,7 +112,12 @@ struct RowOutput<'a> {
     writes: u64,
 }
 
-pub async fn run(global: &Global, command: Du) -> CommandResult {
+pub fn job(command: Du) -> Job {
+    let needs = if command.file.is_some() { Needs::Anything } else { Needs::Nodes };
+    Job::new(needs, command, run)
+}
+
+async fn run(global: &Global, command: Du) -> CommandResult {
     if command.separators.as_ref().is_some_and(|it| !it.is_ascii()) {
         return Err(Failure::usage("--separators takes only characters of ASCII"));
     }

@@ -9,6 +9,7 @@ use super::decryption::{Decryption, warn};
 use super::save::{persist, refuse_to_overwrite, temp_file_beside};
 use crate::Global;
 use crate::common::interrupt::Interrupt;
+use crate::common::job::{Job, Needs};
 use crate::common::units::short_size;
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::output::{self, Format};
@@ -62,7 +63,11 @@ struct ConversionSummary {
     leases: u64,
 }
 
-pub async fn run(global: &Global, command: Convert) -> CommandResult {
+pub fn job(command: Convert) -> Job {
+    Job::new(Needs::NoCluster, command, run)
+}
+
+async fn run(global: &Global, command: Convert) -> CommandResult {
     let path = command.to.as_path();
     refuse_to_overwrite(path, command.force)?;
     let write_failure = |error: std::io::Error| {

@@ -6,6 +6,7 @@ use serde::Serialize;
 
 use super::decryption::{Decryption, warn};
 use crate::Global;
+use crate::common::job::{Job, Needs};
 use crate::common::units::short_size;
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format, format_ids};
@@ -44,7 +45,11 @@ struct SnapshotInspectOutput<'a> {
     facts: &'a Summary,
 }
 
-pub async fn run(global: &Global, command: &Inspect) -> CommandResult {
+pub fn job(command: Inspect) -> Job {
+    Job::new(Needs::NoCluster, command, async |global, command| run(global, &command).await)
+}
+
+async fn run(global: &Global, command: &Inspect) -> CommandResult {
     let source = command.decryption.open(&command.file).await?;
     let load = move || Contents::load(&source).map(|contents| contents.summary);
     let facts = super::with_progress("checking the snapshot", load).await??;

@@ -7,6 +7,7 @@ pub mod now;
 pub mod restore;
 pub mod save;
 
+use crate::common::job::Job;
 use crate::failure::Failure;
 use crate::output::Progress;
 
@@ -25,6 +26,16 @@ pub enum Snapshot {
     Inspect(inspect::Inspect),
     Restore(restore::Restore),
     Convert(convert::Convert),
+}
+
+pub fn job(command: Snapshot) -> Job {
+    match command {
+        Snapshot::Now(command) => now::job(command),
+        Snapshot::Save(command) => save::job(command),
+        Snapshot::Inspect(command) => inspect::job(command),
+        Snapshot::Restore(command) => restore::job(command),
+        Snapshot::Convert(command) => convert::job(command),
+    }
 }
 
 /// Does `work` on another thread, so that this one can show progress and notice signals.

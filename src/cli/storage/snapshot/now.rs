@@ -6,11 +6,13 @@ use serde::Serialize;
 
 use crate::Global;
 use crate::common::connection;
+use crate::common::job::{Job, Needs};
 use crate::common::supervisor_call::with_progress;
 use crate::common::units::parse_positive_duration;
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format};
 use kvraft_control::{SnapshotResult, requests};
+use kvraft_supervisor::engine::Feature;
 use kvraft_types::NodeId;
 
 /// Take a snapshot now on every running node, one after the other
@@ -58,7 +60,12 @@ struct SnapshotNowOutput {
     taken: Vec<SnapshotResult>,
 }
 
-pub async fn run(global: &Global, command: Now) -> CommandResult {
+pub fn job(command: Now) -> Job {
+    Job::new(Needs::SUPERVISOR, command, run)
+        .with_feature(Feature::SnapshotOnRequest, "snapshot now")
+}
+
+async fn run(global: &Global, command: Now) -> CommandResult {
     let supervisor = global.cluster().supervisor().await?;
     let node = match command.node {
         SnapshotTarget::All => None,

@@ -10,7 +10,9 @@ use super::with_progress;
 use crate::cluster::engine_options::EngineOptions;
 use crate::cluster::host_data::{HostData, Replacement};
 use crate::cluster::settings::new_config;
+use crate::cluster::standalone::service::BUMP;
 use crate::common::interrupt::Interrupt;
+use crate::common::job::{Job, Needs};
 use crate::common::units::parse_positive_duration;
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::output::{self, Format, Progress};
@@ -141,7 +143,18 @@ impl Restore {
     }
 }
 
-pub async fn run(global: &Global, command: Restore) -> CommandResult {
+pub fn job(command: Restore) -> Job {
+    if command.data.is_some() {
+        return Job::new(Needs::NoCluster, command, run);
+    }
+    let file = command.file.to_string_lossy().into_owned();
+    Job::new(Needs::NoCluster, command, run).instead(move |_, services, _| {
+        let restore = ["snapshot", "restore", &file, "--data", services.data(), "--host", "HOST"];
+        services.run_kvctl("HOST, once no node has a log", &[&restore[..], &BUMP].concat())
+    })
+}
+
+async fn run(global: &Global, command: Restore) -> CommandResult {
     if let Some((path, host)) = command.data.as_ref().zip(command.host.as_ref()) {
         return restore_host(global, &command, path, host).await;
     }

@@ -19,6 +19,7 @@ use crate::Global;
 use crate::common::connection;
 use crate::common::health;
 use crate::common::interrupt::Interrupt;
+use crate::common::job::{Job, Needs};
 use crate::common::units::{parse_positive_duration, short_duration, short_size};
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::output::{self, Format};
@@ -112,7 +113,12 @@ async fn warn_without_quorum(global: &Global) -> Infallible {
     std::future::pending().await
 }
 
-pub async fn run(global: &Global, command: Save) -> CommandResult {
+pub fn job(command: Save) -> Job {
+    let needs = if command.data.is_some() { Needs::NoCluster } else { Needs::SUPERVISOR };
+    Job::new(needs, command, run).also_on_any_etcd()
+}
+
+async fn run(global: &Global, command: Save) -> CommandResult {
     let request = BackupRequest {
         node: command.node,
         is_stale: command.stale,

@@ -6,7 +6,7 @@ use super::{Destination, Fetched};
 use crate::error::SaveError;
 use crate::{Activity, ClusterHandle, HandleError, background};
 use kvraft_control::{SnapshotDescription, SupervisorClient};
-use kvraft_node::standalone::DataDirectory;
+use kvraft_node_files::DataDirectory;
 use kvraft_storage::Identity;
 use kvraft_supervisor::backup::from_log::{LogState, node_ahead_of};
 use kvraft_types::NodeId;

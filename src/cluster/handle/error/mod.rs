@@ -20,7 +20,7 @@ use kvraft_config::{ConfigError, Endpoint, LayoutError};
 use kvraft_control::health::ClusterReport;
 use kvraft_control::{ControlError, RequestError};
 use kvraft_engine::Unsupported;
-use kvraft_node::standalone::HostError;
+use kvraft_node_files::DataError;
 use kvraft_supervisor::launch::LaunchError;
 use kvraft_supervisor::remote::AttachError;
 use kvraft_supervisor::rolling_restart::RestartError;
@@ -100,7 +100,7 @@ pub enum HandleError {
     #[error(transparent)]
     Etcd(#[from] kvraft_etcd_client::Error),
     #[error(transparent)]
-    Host(#[from] HostError),
+    Host(#[from] DataError),
     #[error(transparent)]
     Launch(#[from] LaunchError),
     #[error(transparent)]

@@ -31,8 +31,7 @@ use kvraft_text::unix_millis;
 use kvraft_types::Random;
 use tenant::Tenant;
 
-/// File in a cluster's directory that has the login of a trial, for as long as its users exist.
-pub const LOGIN_FILE: &str = "verify-login.json";
+pub use kvraft_config::LOGIN_FILE;
 
 const USERS: u8 = 3;
 const AREAS: u8 = 4;

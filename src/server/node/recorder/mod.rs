@@ -21,8 +21,6 @@
 //! - If the core panics, the recorder is dropped while the stack unwinds. The queue is then written
 //!   before the process exits, including the step that caused the panic.
 
-pub mod ring;
-pub mod spool;
 #[cfg(test)]
 mod tests;
 mod write_queue;
@@ -35,11 +33,11 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use kvraft_config::ignore_not_found;
 use kvraft_consensus::{Consensus, Effect, Input};
+use kvraft_node_files::ring::Ring;
+use kvraft_node_files::spool::{self, KILLED_SPOOL, SPOOL, Spool};
 use kvraft_record::{Header, Record, State, begin_file, digest, write_record};
 use kvraft_replica as replica;
 use kvraft_types::{ClusterId, Instant, NodeId};
-use ring::Ring;
-use spool::{Spool, UnwrittenParts};
 use write_queue::WriteQueue;
 
 const LOG_TARGET: &str = "kvraft::node::recorder";
@@ -55,18 +53,6 @@ const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// Interval between digests of the core's state in the recording, in the node's own time.
 const DIGEST_INTERVAL: Duration = Duration::from_secs(5);
-
-/// Name of the current [`spool`] in the recording's directory.
-const SPOOL: &str = "last-moments";
-
-/// Name of the spool of a process that was killed, until it is appended to the recording.
-const KILLED_SPOOL: &str = "last-moments.killed";
-
-/// Returns the parts that are missing from the recording in `directory`, oldest first. Parts are
-/// missing if the node was killed or is still running.
-pub fn unwritten_parts(directory: &Path) -> std::io::Result<Vec<UnwrittenParts>> {
-    [KILLED_SPOOL, SPOOL].iter().map(|name| UnwrittenParts::read(&directory.join(name))).collect()
-}
 
 /// Location, owner and size limits of a recording.
 #[derive(Clone, Debug)]

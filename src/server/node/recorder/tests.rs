@@ -9,6 +9,7 @@ use bytes::Bytes;
 use super::*;
 use kvraft_consensus::raft::Raft;
 use kvraft_consensus::{Config, Configuration, PersistedState, Proposal, SnapshotMetadata};
+use kvraft_node_files::ring;
 use kvraft_record::{Ending, Reader, Replayed, replay};
 use kvraft_replica::Recorder as _;
 use kvraft_types::RequestId;

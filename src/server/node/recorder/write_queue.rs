@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use super::ring::Ring;
-use super::spool::{Mark, Part, Spool};
+use kvraft_node_files::ring::Ring;
+use kvraft_node_files::spool::{Mark, Part, Spool};
 
 const LOG_TARGET: &str = "kvraft::node::recorder::waiting";
 

@@ -12,6 +12,7 @@ use serde::Deserialize;
 
 use super::HostError;
 use kvraft_config::read_toml;
+use kvraft_node_files::DataError;
 use kvraft_text::units::timestamp;
 use kvraft_types::ClusterId;
 
@@ -39,7 +40,7 @@ impl ClusterFile {
         let writable = match opened {
             Ok(file) => {
                 let directory = File::open(path.parent().unwrap_or(Path::new("/")));
-                directory.and_then(|it| it.sync_all()).map_err(HostError::file("sync", &path))?;
+                directory.and_then(|it| it.sync_all()).map_err(DataError::file("sync", &path))?;
                 Some(file)
             }
             Err(_) if is_supplied() => None,
@@ -89,7 +90,7 @@ impl ClusterFile {
             file.set_len(text.len() as u64)?;
             file.sync_all()
         };
-        write().map_err(HostError::file("write", &self.path))
+        Ok(write().map_err(DataError::file("write", &self.path))?)
     }
 
     /// Returns the reason why this host allows no new cluster, to follow the host's name.

@@ -4,8 +4,9 @@
 
 use tokio::io::{copy, split, stdin, stdout};
 
-use super::{DataDirectory, HostError};
+use super::HostError;
 use crate::NodeError;
+use kvraft_node_files::DataDirectory;
 use kvraft_rpc::connect;
 
 /// Relays bytes until either side closes.

@@ -1,9 +1,10 @@
 //! Errors that keep a standalone node from starting, or stop it.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use crate::{EXIT_CONFIGURATION, NodeError};
+use kvraft_node_files::DataError;
 
 /// Reason why a standalone node cannot start or continue.
 #[derive(Debug, thiserror::Error)]
@@ -30,9 +31,14 @@ impl HostError {
             HostError::Node(error) => error.exit_code(),
         }
     }
+}
 
-    pub(super) fn file(what: &'static str, path: &Path) -> impl FnOnce(io::Error) -> HostError {
-        move |source| HostError::File { what, path: path.to_owned(), source }
+impl From<DataError> for HostError {
+    fn from(error: DataError) -> HostError {
+        match error {
+            DataError::Refused(why) => HostError::Refused(why),
+            DataError::File { what, path, source } => HostError::File { what, path, source },
+        }
     }
 }
 

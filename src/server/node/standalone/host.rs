@@ -6,20 +6,23 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use super::cluster_file::ClusterFile;
-use super::contacts::Contacts;
-use super::data_directory::Membership;
-use super::survey::Surveyor;
 use super::systemd::Systemd;
-use super::{DataDirectory, HostError, HostOptions, LOG_TARGET, PeerSource, Security, peer_list};
+use super::{HostError, HostOptions, LOG_TARGET, Security};
 use crate::NodeError;
 use crate::hosting::KnownHosts;
 use kvraft_config::{
     Address, CLIENT_PORT, HostPort, NodeConfig, NodeTls, PEER_PORT, TlsMode, read_toml,
 };
+use kvraft_discovery::PeerSource;
+use kvraft_discovery::contacts::Contacts;
+use kvraft_discovery::peer_list;
+use kvraft_discovery::survey::Surveyor;
 use kvraft_hosts::description::Generation;
 use kvraft_hosts::generation::GenerationRecord;
 use kvraft_hosts::{Description, HostState, enrolment, join};
 use kvraft_net::tls::{Credentials, TlsFiles, check_usages, use_for_host};
+use kvraft_node_files::DataDirectory;
+use kvraft_node_files::Membership;
 use kvraft_storage::{FileDisk, Identity, SegmentLog};
 use kvraft_text::unix_millis;
 use kvraft_types::ClusterId;
@@ -214,7 +217,8 @@ impl Host {
             None => {
                 let host = self.own.clone();
                 let membership = Membership { cluster, node, host, founders: Vec::new() };
-                self.data.set_membership(&membership).map(|()| Some(membership))
+                self.data.set_membership(&membership)?;
+                Ok(Some(membership))
             }
         }
     }

@@ -6,21 +6,22 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::data_directory::Membership;
 use super::host::{Host, Removal};
-use super::{HostError, LOG_TARGET, description};
+use super::{HostError, LOG_TARGET};
 use crate::host_metrics::HostMetrics;
 use crate::node_parts::{AbortOnDrop, spawn};
 use crate::servers::{bind_native, bind_peers, serve_http};
 use crate::tls::NodeSecurity;
 use crate::{DirectoryLock, LockError, NodeError};
 use kvraft_config::new_cluster_id;
+use kvraft_discovery::description;
 use kvraft_hosts::description::Generation;
 use kvraft_hosts::enrolment::{Step, decide};
 use kvraft_hosts::generation::GenerationRecord;
 use kvraft_hosts::replacement::{self, Candidate};
 use kvraft_hosts::review::{Verdict, foreign_members, review, stays_removed};
 use kvraft_hosts::{Answer, Description, Founder, HostState};
+use kvraft_node_files::Membership;
 use kvraft_observe::{HttpServer, MetricsToken, ProbeSource, Registry};
 use kvraft_schema::client_capnp::client;
 use kvraft_schema::peer_capnp::{discovery, peer};

@@ -13,9 +13,9 @@ use tokio::sync::watch;
 
 use super::LOG_TARGET;
 use super::admission::Admission;
-use super::description::{self, read_host};
 use super::host::{Host, Removal};
 use crate::hosting::{HostServices, Hosting, NodeHandle};
+use kvraft_discovery::description::{self, read_host};
 use kvraft_hosts::review::{Verdict, foreign_members, review, stays_removed};
 use kvraft_hosts::{Answer, Description, Founder, HostState, MemberState, silent};
 use kvraft_net::tls::Remote;

@@ -4,17 +4,12 @@
 
 mod admission;
 mod cluster_file;
-mod contacts;
 mod control_relay;
-mod data_directory;
-mod description;
 mod error;
 mod host;
 mod lobby;
 mod member;
 mod options;
-mod peer_list;
-mod survey;
 mod systemd;
 
 use std::rc::Rc;
@@ -26,22 +21,21 @@ use tokio::task::LocalSet;
 use super::entry::{LIBRARY, install_log};
 use super::run::{Launch, RunEnd};
 use super::run_options::RunOptions;
-use super::{NodeError, core_choice, sandbox};
+use super::{NodeError, core_choice};
 use host::Host;
 use kvraft_config::in_use;
 use kvraft_hosts::generation::GenerationRecord;
 use kvraft_hosts::review::Verdict;
+use kvraft_node_files::sandbox;
 use kvraft_observe::VERSION;
 use kvraft_storage::file_disk::rescue;
 use kvraft_types::NodeId;
 use lobby::Lobby;
 use member::Member;
 
-pub use contacts::ask_other_hosts;
 pub use control_relay::relay_control_socket;
-pub use data_directory::{DataDirectory, MaintenanceLock};
 pub use error::HostError;
-pub use options::{HostOptions, PeerSource, Security};
+pub use options::{HostOptions, Security};
 
 const LOG_TARGET: &str = "kvraft::node::standalone";
 

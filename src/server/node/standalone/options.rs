@@ -4,15 +4,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use kvraft_config::TimeoutMode;
-
-/// Source of the list of hosts.
-#[derive(Clone, Debug)]
-pub enum PeerSource {
-    /// Hosts separated by commas.
-    List(String),
-    /// File with hosts, which is read again while the node runs.
-    File(PathBuf),
-}
+use kvraft_discovery::PeerSource;
 
 /// Protection of a node's ports.
 #[derive(Clone, Debug)]

@@ -1,0 +1,189 @@
+//! Locations of the history and the report of a run.
+//!
+//! Every run writes both files, because evidence must not be lost if nobody requested it in
+//! advance. They go to the paths on the command line or else into the cluster's directory, which
+//! keeps the newest few runs and is removed with the cluster. Runs on temporary clusters write them
+//! to the home directory of all clusters.
+
+use std::fs::{self, File, TryLockError};
+use std::io::{self, BufWriter, Write};
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+
+use nix::unistd::{AccessFlags, access};
+
+use crate::common::units::unix_millis;
+use crate::failure::Failure;
+use kvraft_config::{ClusterDirectory, Home};
+use kvraft_supervisor::remote::ClientAccess;
+
+/// Number of runs to keep.
+const KEPT_RUNS: usize = 5;
+
+/// Name of the directory for runs in a cluster's directory.
+const CLUSTER_RUNS: &str = "verify";
+
+/// Options for the locations of the files.
+#[derive(Debug, clap::Args)]
+pub struct OutputFileArgs {
+    /// File for the history
+    #[arg(long, value_name = "FILE")]
+    pub history: Option<PathBuf>,
+    /// File for the report, which is a single HTML page
+    #[arg(long, value_name = "FILE")]
+    pub report: Option<PathBuf>,
+}
+
+/// Returns the directory for runs on a cluster.
+pub fn runs_directory(cluster: &ClusterDirectory) -> PathBuf {
+    match ClientAccess::read(cluster).and_then(|_| Home::from_environment().ok()) {
+        // The directory of a cluster on other machines ends with the command.
+        Some(home) => temporary_runs_directory(&home),
+        None => follow_link(cluster.path().join(CLUSTER_RUNS)),
+    }
+}
+
+/// Returns the directory for runs on temporary clusters. No cluster can have this name.
+pub fn temporary_runs_directory(home: &Home) -> PathBuf {
+    home.path().join(".verify")
+}
+
+/// Sends the files of runs on a temporary cluster to `outer`, so that they outlive the cluster.
+/// Does nothing if the user cannot write there.
+pub fn redirect_runs(cluster: &ClusterDirectory, outer: &Home) -> io::Result<()> {
+    let target = temporary_runs_directory(outer);
+    let existing = target.ancestors().find(|path| path.exists());
+    if existing.is_none_or(|path| access(path, AccessFlags::W_OK).is_err()) {
+        return Ok(());
+    }
+    symlink(&target, cluster.path().join(CLUSTER_RUNS))
+}
+
+/// Returns the target of a link, because the printed paths must work after the link is gone.
+fn follow_link(path: PathBuf) -> PathBuf {
+    fs::read_link(&path).ok().filter(|target| target.is_absolute()).unwrap_or(path)
+}
+
+/// Files of a run.
+#[derive(Debug)]
+pub struct OutputFiles {
+    pub history: PathBuf,
+    pub report: PathBuf,
+    /// Lock that keeps other runs from removing the directory of this one.
+    _lock: Option<File>,
+}
+
+impl OutputFiles {
+    /// Selects the paths in `files` or else a new directory below `runs`.
+    pub fn choose(files: &OutputFileArgs, runs: &Path, seed: u64) -> Result<OutputFiles, Failure> {
+        let OutputFileArgs { history, report } = files;
+        let own = match (history, report) {
+            (Some(_), Some(_)) => PathBuf::new(),
+            _ => create_run_directory(runs, seed)?,
+        };
+        let _lock = File::open(&own).ok().filter(|directory| directory.try_lock_shared().is_ok());
+        let absolute = |path: &PathBuf| std::path::absolute(path).unwrap_or_else(|_| path.clone());
+        let or = |given: &Option<PathBuf>, name: &str| {
+            given.as_ref().map_or_else(|| own.join(name), absolute)
+        };
+        let history = or(history, "history.jsonl");
+        let report = or(report, "report.html");
+        Ok(OutputFiles { history, report, _lock })
+    }
+
+    /// Creates both files, and returns the writer of the history. Its buffer is small, so that
+    /// the file follows the run closely.
+    pub fn create_files(&self) -> Result<Box<dyn Write>, Failure> {
+        create(&self.report)?;
+        Ok(Box::new(BufWriter::new(create(&self.history)?)))
+    }
+}
+
+/// Creates a directory for this run, and removes those of old runs that have ended.
+pub fn create_run_directory(all: &Path, seed: u64) -> Result<PathBuf, Failure> {
+    let failed =
+        |error: io::Error| Failure::failed(format!("cannot use {}: {error}", all.display()));
+    fs::create_dir_all(all).map_err(failed)?;
+    let mut runs: Vec<PathBuf> =
+        fs::read_dir(all).map_err(failed)?.flatten().map(|entry| entry.path()).collect();
+    runs.retain(|path| is_run(path));
+    // The names begin with the time. Its number of digits stays the same for the next two
+    // centuries.
+    runs.sort();
+    for old in runs.iter().take((runs.len() + 1).saturating_sub(KEPT_RUNS)) {
+        // Another run may be using the directory, or removing it.
+        let Ok(directory) = File::open(old) else { continue };
+        if !matches!(directory.try_lock(), Err(TryLockError::WouldBlock)) && old.exists() {
+            fs::remove_dir_all(old).map_err(failed)?;
+        }
+    }
+    // Another command with the same seed may start in the same millisecond.
+    let mut millis = unix_millis();
+    loop {
+        let new = all.join(format!("{millis}-seed-{seed}"));
+        match fs::create_dir(&new) {
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => millis += 1,
+            created => return created.map(|()| new).map_err(failed),
+        }
+    }
+}
+
+/// Creates a file before the run, so that an unwritable path is detected early.
+pub fn create(path: &Path) -> Result<File, Failure> {
+    File::create(path).map_err(|error| cannot_write(path, &error))
+}
+
+pub fn write(path: &Path, text: &str) -> Result<(), Failure> {
+    fs::write(path, text).map_err(|error| cannot_write(path, &error))
+}
+
+fn cannot_write(path: &Path, error: &io::Error) -> Failure {
+    Failure::failed(format!("cannot write {}: {error}", path.display()))
+}
+
+/// True for a directory that [`create_run_directory`] created. Anything else belongs to the user.
+fn is_run(path: &Path) -> bool {
+    let parts = path.file_name().and_then(|name| name.to_str()?.split_once("-seed-"));
+    let is_number = |text: &str| text.parse::<u64>().is_ok();
+    parts.is_some_and(|(time, seed)| is_number(time) && is_number(seed)) && path.is_dir()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_newest_runs_are_kept() {
+        let directory = tempfile::tempdir().unwrap();
+        let all = directory.path().join("verify");
+        let made: Vec<PathBuf> = (0..KEPT_RUNS as u64 + 2)
+            .map(|seed| create_run_directory(&all, seed).unwrap())
+            .collect();
+        let left = fs::read_dir(&all).unwrap().count();
+        assert_eq!(left, KEPT_RUNS);
+        assert!(made[2..].iter().all(|run| run.is_dir()) && !made[1].exists());
+    }
+
+    #[test]
+    fn only_directories_of_old_runs_are_removed() {
+        let runs = tempfile::tempdir().unwrap();
+        let [file, saved] = [".DS_Store", "1-seed-1.saved"].map(|name| runs.path().join(name));
+        fs::write(&file, "").unwrap();
+        fs::create_dir(&saved).unwrap();
+        for seed in 0..KEPT_RUNS as u64 + 3 {
+            create_run_directory(runs.path(), seed).unwrap();
+        }
+        assert!(file.exists() && saved.exists());
+        assert_eq!(fs::read_dir(runs.path()).unwrap().count(), KEPT_RUNS + 2);
+    }
+
+    #[test]
+    fn a_run_in_progress_keeps_its_directory() {
+        let runs = tempfile::tempdir().unwrap();
+        let none = OutputFileArgs { history: None, report: None };
+        let begin = |seed| OutputFiles::choose(&none, runs.path(), seed).unwrap();
+        let first = begin(0);
+        (1..KEPT_RUNS as u64 + 3).for_each(|seed| drop(begin(seed)));
+        first.create_files().unwrap();
+    }
+}

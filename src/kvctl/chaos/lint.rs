@@ -1,0 +1,142 @@
+//! `kvctl chaos lint`, and loading of scenarios for other commands.
+
+use std::path::{Path, PathBuf};
+
+use serde::Serialize;
+
+use kvraft_advice::Command;
+use kvraft_cli::Global;
+use kvraft_cli::common::job::{Job, Needs};
+use kvraft_cli::failure::{CommandResult, Exit, Failure};
+use kvraft_cli::output::{self, Format};
+use kvraft_scenario::{Diagnostic, Scenario, Source, read};
+use kvraft_sim::scenario_runner::faults::unsupported_steps;
+use kvraft_text::limited;
+
+/// Check scenario files and report their errors
+///
+/// All errors are reported at once, each with its line. A valid scenario runs on a live cluster
+/// and, unless the output says otherwise, in the simulator (`kvctl sim --scenario FILE`). The
+/// format is described in ops/scenarios/README.md.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  kvctl chaos lint ops/scenarios/half-dead-leader.toml
+  kvctl chaos lint ops/scenarios/*.toml -o json
+
+Exit codes: 0 all scenarios are valid, 2 at least one is invalid.
+
+JSON fields: schema_version, files (each: file, name, simulated: whether the simulator can run it;
+mistakes: line, column, what, help)")]
+pub struct Lint {
+    /// Scenario files to check
+    #[arg(required = true, value_name = "FILE")]
+    pub files: Vec<PathBuf>,
+}
+
+/// Maximum size of a scenario file in bytes.
+const MAX_BYTES: u64 = 1 << 20;
+
+#[derive(Serialize)]
+struct LintResult {
+    file: String,
+    name: Option<String>,
+    /// True if the simulator can run the scenario.
+    simulated: bool,
+    mistakes: Vec<DiagnosticJson>,
+}
+
+#[derive(Serialize)]
+struct DiagnosticJson {
+    line: usize,
+    column: usize,
+    what: String,
+    help: Option<String>,
+}
+
+pub fn job(command: Lint) -> Job {
+    Job::new(Needs::NoCluster, command, async |global, command| run(global, &command))
+}
+
+fn run(global: &Global, command: &Lint) -> CommandResult {
+    let mut linted = Vec::new();
+    for path in &command.files {
+        let name = path.display().to_string();
+        let text = read_text(path)?;
+        let source = Source { name: &name, text: &text };
+        let read = read_and_warn(source);
+        let unsupported = read.as_ref().map(unsupported_steps).unwrap_or_default();
+        let (scenario, mistakes) = match read {
+            Ok(scenario) => (Some(scenario.name), Vec::new()),
+            Err(mistakes) => (None, mistakes),
+        };
+        if global.output == Format::Table {
+            match &scenario {
+                Some(scenario) if unsupported.is_empty() => {
+                    output::line(format!("{name}: {scenario} is valid"))?;
+                }
+                Some(scenario) => {
+                    output::line(format!("{name}: {scenario} is valid, but"))?;
+                    output::verbatim(render_diagnostics(source, &unsupported))?;
+                }
+                None => output::verbatim(render_diagnostics(source, &mistakes))?,
+            }
+        }
+        let to_json = |diagnostic: Diagnostic| {
+            let position = source.place(diagnostic.at.start);
+            let Diagnostic { what, help, .. } = diagnostic;
+            DiagnosticJson { line: position.line, column: position.column, what, help }
+        };
+        let mistakes = mistakes.into_iter().map(to_json).collect();
+        let simulated = scenario.is_some() && unsupported.is_empty();
+        linted.push(LintResult { file: name.clone(), name: scenario, simulated, mistakes });
+    }
+    let wrong = |linted: &&LintResult| !linted.mistakes.is_empty();
+    let is_wrong = linted.iter().any(|it| wrong(&it));
+    match global.output {
+        Format::Table => {}
+        Format::Json => output::json(&serde_json::json!({ "files": linted }))?,
+        Format::Name => {
+            linted.iter().filter(wrong).try_for_each(|it| output::verbatim(&it.file))?
+        }
+    }
+    Ok(if is_wrong { Exit::Usage as u8 } else { 0 })
+}
+
+/// Reads a scenario, and rejects it if `refusals` returns errors.
+pub fn load(
+    path: &Path,
+    refusals: impl Fn(&Scenario) -> Vec<Diagnostic>,
+) -> Result<Scenario, Failure> {
+    let name = path.display().to_string();
+    let text = read_text(path)?;
+    let source = Source { name: &name, text: &text };
+    let refuse = |mistakes: &[Diagnostic]| {
+        Failure::usage(format!("{name} cannot be run\n{}", render_diagnostics(source, mistakes)))
+            .next(Command::manual("scenarios").to_string())
+    };
+    let scenario = read_and_warn(source).map_err(|mistakes| refuse(&mistakes))?;
+    match refusals(&scenario).as_slice() {
+        [] => Ok(scenario),
+        mistakes => Err(refuse(mistakes)),
+    }
+}
+
+fn read_and_warn(source: Source<'_>) -> Result<Scenario, Vec<Diagnostic>> {
+    let scenario = read(source)?;
+    for warning in &scenario.warnings {
+        let line = source.place(warning.at.start).line;
+        output::warn(format!("{}:{line}: {}", source.name, warning.what));
+    }
+    Ok(scenario)
+}
+
+fn read_text(path: &Path) -> Result<String, Failure> {
+    limited::read_text(path, MAX_BYTES)
+        .map_err(|error| Failure::usage(format!("cannot read {}: {error}", path.display())))
+}
+
+fn render_diagnostics(source: Source<'_>, mistakes: &[Diagnostic]) -> String {
+    let shown: Vec<_> = mistakes.iter().map(|diagnostic| source.show(diagnostic)).collect();
+    shown.join("\n").trim_end().to_owned()
+}

@@ -1,0 +1,71 @@
+//! One scenario on several algorithms, with the verdicts side by side.
+
+use serde::Serialize;
+
+use super::render::{ScenarioRunJson, print_text, to_json};
+use super::{Run, ScenarioRunResult, exit_code, run_on_new_cluster, temporary_config};
+use kvraft_cli::Global;
+use kvraft_cli::common::interrupt::Interrupt;
+use kvraft_cli::failure::{CommandResult, Failure};
+use kvraft_cli::output::{self, Format, Table};
+use kvraft_consensus::Algorithm;
+use kvraft_scenario::Scenario;
+
+#[derive(Serialize)]
+struct ComparisonJson<'a> {
+    runs: Vec<RunJson<'a>>,
+}
+
+#[derive(Serialize)]
+struct RunJson<'a> {
+    consensus: Algorithm,
+    #[serde(flatten)]
+    run: ScenarioRunJson<'a>,
+}
+
+pub async fn run(
+    global: &Global,
+    command: &Run,
+    scenario: &Scenario,
+    interrupt: &mut Interrupt,
+) -> CommandResult {
+    if command.files.history.is_some() || command.files.report.is_some() {
+        return Err(Failure::usage("--history and --report need a single --consensus"));
+    }
+    let configs = command.consensus.iter().map(|it| temporary_config(global, scenario, *it));
+    let mut results = Vec::new();
+    for config in configs.collect::<Result<Vec<_>, _>>()? {
+        let is_table = global.output == Format::Table;
+        if is_table {
+            output::line(format!("with {}:", config.consensus))?;
+        }
+        let result = run_on_new_cluster(global, command, scenario.clone(), &config, interrupt);
+        let result = result.await?;
+        if is_table {
+            print_text(&result).and_then(|()| output::line(""))?;
+        }
+        results.push(result);
+    }
+    match global.output {
+        Format::Json => {
+            let runs = command.consensus.iter().zip(&results);
+            let runs = runs.map(|(it, result)| RunJson { consensus: *it, run: to_json(result) });
+            output::json(&ComparisonJson { runs: runs.collect() })?;
+        }
+        Format::Name => results.iter().try_for_each(|it| output::verbatim(it.verdict().name()))?,
+        Format::Table => print_table(&command.consensus, &results)?,
+    }
+    Ok(exit_code(&results.iter().map(ScenarioRunResult::verdict).collect::<Vec<_>>()))
+}
+
+fn print_table(algorithms: &[Algorithm], results: &[ScenarioRunResult]) -> Result<(), Failure> {
+    let names = algorithms.iter().map(|it| it.slug());
+    let mut table = Table::new(&["expectation"].into_iter().chain(names).collect::<Vec<_>>());
+    // All runs have the same expectations, in the same order.
+    for (at, finding) in results[0].result.findings.iter().enumerate() {
+        let held = results.iter().map(|result| result.result.findings[at].held.to_string());
+        table.add_row([finding.text.clone()].into_iter().chain(held));
+    }
+    table.add_row(["verdict"].into_iter().chain(results.iter().map(|it| it.verdict().name())));
+    table.print()
+}

@@ -1,0 +1,295 @@
+//! `kvctl chaos run`: runs a scenario on a live cluster.
+//!
+//! This module selects the cluster, configures an [experiment](kvraft_trial::experiment) with the
+//! scenario's clients and faults, and prints the results.
+
+mod comparison;
+mod render;
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::lint::load;
+use crate::experiment::accept::AcceptArgs;
+use crate::experiment::{READY_TIMEOUT, Terminal, Wording, exit_code, on_new_cluster, start};
+use crate::experiment::{no_room, trial_failure};
+use kvraft_cli::Global;
+use kvraft_cli::cluster::engine_options::EngineOptions;
+use kvraft_cli::common::interrupt::Interrupt;
+use kvraft_cli::common::job::{Job, Needs};
+use kvraft_cli::common::output_files::{self, OutputFileArgs, OutputFiles};
+use kvraft_cli::common::temporary_cluster::TemporaryCluster;
+use kvraft_cli::failure::{CommandResult, Failure};
+use kvraft_cli::output;
+use kvraft_config::{ClusterConfig, ClusterDirectory, Home};
+use kvraft_consensus::Algorithm;
+use kvraft_control::ClusterStatus;
+use kvraft_evidence::evidence_file;
+use kvraft_scenario::Scenario;
+use kvraft_scenario::lint::{check_cluster, check_leaderless};
+use kvraft_supervisor::engine::Feature;
+use kvraft_supervisor::launch::StartOptions;
+use kvraft_trial::convictions::evidence_copy;
+use kvraft_trial::engine_fit::check_engine;
+use kvraft_trial::experiment::Experiment;
+use kvraft_trial::experiment::cluster::RunningCluster;
+use kvraft_trial::experiment::watchdog::SupervisorWatchdog;
+use kvraft_trial::program_link::check_without_program;
+use kvraft_trial::scenario_faults::{self, ScenarioFaults, ScenarioResult};
+use kvraft_trial::{Trial, TrialOptions, TrialVerdict, maintenance};
+use kvraft_types::NodeId;
+
+/// Run a scenario on a live cluster: its steps, its clients and its expectations
+///
+/// Clients use the cluster through every node and record the responses. Meanwhile, the steps run
+/// and are printed as they happen. The nodes end every fault by themselves, even if this command is
+/// killed; Ctrl-C heals all faults.
+///
+/// At the end the cluster must recover. The command then reads every key through every node,
+/// compares the replicas, checks the history and evaluates the expectations of the scenario against
+/// the measurements. The same file runs in the simulator: kvctl sim --scenario FILE. The keys
+/// scenario/… are kept.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  kvctl chaos run ops/scenarios/half-dead-leader.toml --up
+  kvctl chaos run ops/scenarios/paused-leader.toml --report report.html
+  kvctl chaos run ops/scenarios/byzantine/lying-leader.toml --up --consensus raft,bft
+  kvctl chaos run ops/scenarios/bridge.toml --engine etcd
+  kvctl chaos run ops/scenarios/rings.toml --up -o json | jq .expectations
+
+Without --history and --report, both files are written to the cluster's directory (verify/…), or
+with --up to .verify/… next to the clusters. The files of the last five runs are kept.
+
+Exit codes: 0 all expectations held; 4 an expectation failed, a step never began, or the history is
+contradictory; 5 something could not be checked; 2 the scenario is invalid or does not fit this
+cluster.
+
+JSON fields: schema_version, scenario, seed, verdict (valid, violation, unknown), steps: line, text,
+began_seconds, ended_seconds; never_began: line, why; expectations: line, text, held (yes, no,
+unknown), measured; checks: name, held, detail, and known_bugs (as in kvctl verify); told: seconds,
+what; history: path, lines, xxh3; report; reason. With two algorithms: schema_version, runs:
+consensus and these fields; the exit code is that of the worse verdict.")]
+pub struct Run {
+    /// Scenario to run
+    #[arg(value_name = "FILE")]
+    pub file: PathBuf,
+    /// Start a cluster for the scenario, and remove it with all its data at the end; --engine
+    /// implies this
+    #[arg(long, default_value_if("engine", clap::builder::ArgPredicate::IsPresent, "true"))]
+    pub up: bool,
+    /// Algorithm of that cluster [default: raft]; `raft,bft` runs the scenario on each, and shows
+    /// the verdicts side by side
+    #[arg(long, requires = "up", value_delimiter = ',', value_name = "raft|bft")]
+    pub consensus: Vec<Algorithm>,
+    /// Seed for random decisions [default: that of the scenario]
+    #[arg(long, value_name = "N")]
+    pub seed: Option<u64>,
+    #[command(flatten)]
+    pub accept: AcceptArgs,
+    #[command(flatten)]
+    pub files: OutputFileArgs,
+    /// Proceed even on a protected cluster
+    #[arg(long)]
+    pub yes: bool,
+    #[command(flatten)]
+    pub engine: EngineOptions,
+}
+
+/// Time allowed for checking the history.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(120);
+/// Clock error configured for a new cluster if leaders are to serve reads by lease.
+pub const CLOCK_ERROR_MILLIS: u64 = 5;
+
+pub fn job(command: Run) -> Job {
+    match command.up {
+        true => Job::new(Needs::NoCluster, command, run).with_own_cluster(),
+        false => Job::new(Needs::Session, command, run),
+    }
+}
+
+async fn run(global: &Global, mut command: Run) -> CommandResult {
+    let mut interrupt = Interrupt::new()?;
+    let engine = if command.up { command.engine.engine() } else { global.cluster().engine() };
+    let fits_core = |scenario: &Scenario, algorithms: &[Algorithm]| {
+        let mut errors = check_engine(scenario, engine);
+        errors.extend(check_without_program(scenario));
+        if algorithms.iter().any(|it| !it.capabilities().stable_leader) {
+            errors.extend(check_leaderless(scenario));
+        }
+        errors
+    };
+    let scenario = load(&command.file, |it| fits_core(it, &command.consensus))?;
+    let has_taken_flags = command.engine.add_flags(&scenario.etcd_flags);
+    let needs_flags = !scenario.etcd_flags.is_empty() && !engine.supports(Feature::NodeSettings);
+    if needs_flags && !has_taken_flags {
+        output::warn("the scenario's etcd_flags apply only to a new cluster: add --engine etcd");
+    }
+    if !command.up {
+        let directory = global.cluster().directory()?;
+        let running = global.cluster().supervisor().await;
+        let hint = "or add --up, which starts a temporary cluster for the scenario";
+        let supervisor = running.map_err(|error| Failure::from(error).next(hint))?;
+        command.engine.check_existing(&directory)?;
+        let status = supervisor.status().await?;
+        let nodes: BTreeSet<NodeId> = status.nodes.iter().map(|state| state.node).collect();
+        let fits = |it: &Scenario| {
+            [check_cluster(it, &nodes), fits_core(it, &[status.consensus()])].concat()
+        };
+        let scenario = load(&command.file, fits).map_err(|failure| failure.next(hint))?;
+        require_lease_reads(&scenario, &directory)?;
+        start::wait_until_writable(global, &supervisor, READY_TIMEOUT).await?;
+        let runs = output_files::runs_directory(&directory);
+        let watchdog =
+            SupervisorWatchdog { directory: &directory, start_options: StartOptions::default() };
+        let result =
+            run_scenario(global, &command, scenario, watchdog, &runs, &mut interrupt).await?;
+        render::print_results(global, &result)?;
+        return Ok(exit_code(&[result.verdict()]));
+    }
+    if command.consensus.len() > 1 {
+        return comparison::run(global, &command, &scenario, &mut interrupt).await;
+    }
+    let algorithm = command.consensus.first().copied().unwrap_or_default();
+    let config = temporary_config(global, &scenario, algorithm)?;
+    let result = run_on_new_cluster(global, &command, scenario, &config, &mut interrupt).await?;
+    render::print_results(global, &result)?;
+    Ok(exit_code(&[result.verdict()]))
+}
+
+/// Returns the settings of a new cluster for the scenario.
+fn temporary_config(
+    global: &Global,
+    scenario: &Scenario,
+    algorithm: Algorithm,
+) -> Result<ClusterConfig, Failure> {
+    let mut config = ClusterConfig::new(global.name.clone(), scenario.nodes as u32);
+    config.consensus = algorithm;
+    config.timings.lease_clock_error_millis = scenario.lease.then_some(CLOCK_ERROR_MILLIS);
+    let unfit = |why| format!("{} does not fit --consensus {algorithm}: {why}", scenario.file);
+    config.validate().map_err(|why| Failure::usage(unfit(why)))?;
+    Ok(config)
+}
+
+async fn run_on_new_cluster(
+    global: &Global,
+    command: &Run,
+    scenario: Scenario,
+    config: &ClusterConfig,
+    interrupt: &mut Interrupt,
+) -> Result<ScenarioRunResult, Failure> {
+    let mut config = config.clone();
+    let engine = command.engine.resolve(&mut config, &[]).await?;
+    let cluster = TemporaryCluster::new(&config, &engine)?;
+    on_new_cluster(cluster, config.nodes, interrupt, async |cluster, _, interrupt| {
+        let runs = output_files::temporary_runs_directory(&Home::from_environment()?);
+        let start_options = TemporaryCluster::start_options();
+        let watchdog = SupervisorWatchdog { directory: &cluster.directory, start_options };
+        run_scenario(global, command, scenario, watchdog, &runs, interrupt).await
+    })
+    .await
+}
+
+/// Copies the evidence against liars beside the report, because a temporary cluster is deleted.
+fn keep_evidence(status: &ClusterStatus, files: &OutputFiles) -> Result<(), Failure> {
+    for node in status.nodes.iter().map(|it| it.node) {
+        let from = evidence_file(&status.directory, node);
+        if from.exists() {
+            let to = evidence_copy(&files.report, node);
+            std::fs::copy(&from, &to).map_err(|error| {
+                Failure::failed(format!("cannot write {}: {error}", to.display()))
+            })?;
+        }
+    }
+    Ok(())
+}
+
+/// Fails if the scenario needs reads by lease and the cluster is not configured for them.
+fn require_lease_reads(scenario: &Scenario, directory: &ClusterDirectory) -> Result<(), Failure> {
+    let config = ClusterConfig::read(&directory.cluster_toml())?;
+    match scenario.lease && config.timings.lease_clock_error_millis.is_none() {
+        false => Ok(()),
+        true => Err(Failure::usage(format!(
+            "{} needs lease reads, but this cluster has them disabled",
+            scenario.file
+        ))
+        .next(
+            "set `lease_clock_error_millis` in its cluster.toml, or start a new cluster with --up",
+        )),
+    }
+}
+
+/// Results of a scenario, with their files.
+pub struct ScenarioRunResult {
+    result: ScenarioResult,
+    output_files: OutputFiles,
+}
+
+impl ScenarioRunResult {
+    fn verdict(&self) -> TrialVerdict {
+        self.result.verdict()
+    }
+}
+
+/// Runs the scenario on the watchdog's cluster. `runs` is the directory for the files of runs.
+async fn run_scenario(
+    global: &Global,
+    command: &Run,
+    scenario: Scenario,
+    watchdog: SupervisorWatchdog<'_>,
+    runs: &Path,
+    interrupt: &mut Interrupt,
+) -> Result<ScenarioRunResult, Failure> {
+    let scenario = Arc::new(scenario);
+    let seed = command.seed.unwrap_or(scenario.seed);
+    let output_files = OutputFiles::choose(&command.files, runs, seed)?;
+    let login = global.login.get()?;
+    let supervisor = watchdog.directory.supervisor_address();
+    let cluster =
+        RunningCluster::connect(&supervisor, login.clone()).await.map_err(trial_failure)?;
+    let workload = scenario_faults::workload(&scenario);
+    let options = TrialOptions {
+        seed,
+        // A scenario may fill a cluster of its own on purpose.
+        quota: if command.up {
+            Default::default()
+        } else {
+            cluster.guard_quota(workload.rate).await.map_err(no_room)?
+        },
+        workload,
+        covers_every_node: false,
+        checks_soundness: false,
+        history: Some(output_files.create_files()?),
+        prefix: "scenario/",
+        joins: scenario.joins(),
+        compaction: maintenance::compaction(&scenario),
+        evidence_beside: command.up.then(|| output_files.report.clone()),
+    };
+    // Nothing may be compacted before this check.
+    maintenance::check_allowed(&scenario, &cluster.status, command.yes)?;
+    let trial = Trial::start(&cluster, options).await.map_err(trial_failure)?;
+    let clock = trial.history_handle();
+    let faults = ScenarioFaults::start(&scenario, &supervisor, command.yes, login, clock).await?;
+    let wording = Wording {
+        prints_steps: true,
+        cancelled: Some(|is_healed| match is_healed {
+            true => "interrupted; the scenario's faults are healed",
+            false => "interrupted; the scenario's faults will expire",
+        }),
+        has_faults: true,
+        ..Wording::default()
+    };
+    let terminal =
+        Terminal::new(global, wording, Some(&output_files)).accepting(command.accept.bugs());
+    let experiment = Experiment { load: trial, faults, watchdog: Some(watchdog) };
+    let observed = terminal.run(experiment, interrupt).await?;
+    let record = observed.observations;
+    if command.up {
+        keep_evidence(&cluster.status, &output_files)?;
+    }
+    let judgement = terminal.judge(record, CHECK_TIMEOUT, interrupt).await?;
+    drop(terminal);
+    Ok(ScenarioRunResult { result: observed.faults.evaluate(judgement), output_files })
+}

@@ -1,0 +1,150 @@
+//! Runs of the user's program, each on a new cluster.
+
+use std::cell::RefCell;
+use std::future::pending;
+
+use super::clusters::{Clusters, Started, Wanted};
+use super::options::Test;
+use crate::experiment::{Terminal, Wording};
+use kvraft_cli::Global;
+use kvraft_cli::cluster::kubernetes;
+use kvraft_cli::common::interrupt::Interrupt;
+use kvraft_cli::common::temporary_cluster::TemporaryCluster;
+use kvraft_cli::common::variables::variables;
+use kvraft_cli::failure::{Exit, Failure};
+use kvraft_cli::output::Progress;
+use kvraft_control::ClusterStatus;
+use kvraft_kube_apiserver::ApiServer;
+use kvraft_search::{
+    Application, Given, InvalidScenario, MAX_WAITING, PreparationError, RunRecord, RunRequest,
+    Runner, TestProgram, Variables, run,
+};
+use kvraft_supervisor::engine::EngineSettings;
+use kvraft_supervisor::launch;
+
+pub struct Session<'t> {
+    pub global: &'t Global,
+    pub program: TestProgram,
+    pub given: &'t [Given],
+    /// One for each given scenario.
+    pub engines: Vec<EngineSettings>,
+    pub clusters: Clusters,
+    /// One for each further run that may be under way.
+    pub interrupts: RefCell<Vec<Interrupt>>,
+}
+
+impl Runner for Session<'_> {
+    type Error = SearchFailure;
+
+    async fn run(&self, request: &RunRequest) -> Result<RunRecord, SearchFailure> {
+        let _progress = Progress::spinner(request.name.to_string());
+        let mut interrupt = self.interrupts.borrow_mut().pop().expect("each job has one");
+        let wanted = Wanted {
+            given: request.given,
+            config: &self.given[request.given].config,
+            engine: &self.engines[request.given],
+            recurs: self.given[request.given].scenario.steps.is_empty(),
+        };
+        let work =
+            async |cluster: &TemporaryCluster, started: Started, interrupt: &mut Interrupt| {
+                self.run_on(cluster, &started.status, started.server, request, interrupt).await
+            };
+        let record = self.clusters.on_new(wanted, &mut interrupt, work).await;
+        self.interrupts.borrow_mut().push(interrupt);
+        record.map_err(SearchFailure)
+    }
+}
+
+impl Session<'_> {
+    /// Starts to handle Ctrl-C.
+    pub fn interrupts(test: &Test) -> Result<Vec<Interrupt>, Failure> {
+        (0..=test.jobs + MAX_WAITING).map(|_| Interrupt::new()).collect()
+    }
+
+    async fn run_on(
+        &self,
+        cluster: &TemporaryCluster,
+        status: &ClusterStatus,
+        server: Option<ApiServer>,
+        request: &RunRequest,
+        interrupt: &mut Interrupt,
+    ) -> Result<RunRecord, Failure> {
+        let name = &request.name;
+        let application = tokio::select! {
+            prepared = self.prepare(cluster, status, server.as_ref(), request) => prepared?,
+            () = interrupt.wait() => return Err(Failure::new(Exit::Interrupted, "interrupted")),
+        };
+        let server_exit = async || match &server {
+            Some(server) => drop(server.exited().await),
+            None => pending().await,
+        };
+        let terminal = Terminal::new(self.global, Wording::default(), None);
+        let record = run(
+            &cluster.directory,
+            &TemporaryCluster::start_options(),
+            request,
+            &application,
+            &terminal,
+            async || tokio::select! { () = interrupt.wait() => {}, () = server_exit() => {} },
+        )
+        .await;
+        let record = terminal.end_stage(record);
+        kubernetes::stop(server).await.map_err(|failure| failure.with_context(name))?;
+        record.map_err(|failure| match failure.exit {
+            Exit::Interrupted => failure,
+            _ => Failure::failed(format!("{name}: {}", failure.message)),
+        })
+    }
+
+    async fn prepare(
+        &self,
+        cluster: &TemporaryCluster,
+        status: &ClusterStatus,
+        server: Option<&ApiServer>,
+        request: &RunRequest,
+    ) -> Result<Application, Failure> {
+        let supervisor = launch::connect(&cluster.directory).await?;
+        let directory = cluster.directory.path();
+        let prepared = self.program.prepare(&supervisor, server, request, directory, |client| {
+            let texts = variables(status, client).map_err(SearchFailure)?.into_iter();
+            let mut all: Variables = texts.map(|(name, value)| (name, value.into())).collect();
+            all.push(("KVRAFT_HOME", cluster.home.path().into()));
+            Ok(all)
+        });
+        prepared.await.map_err(|SearchFailure(failure)| failure)
+    }
+}
+
+pub fn preparation_failure(error: PreparationError) -> Failure {
+    let failure = Failure::failed(error.to_string());
+    match error {
+        PreparationError::FixedPort(error) => Failure::from(error).with_context("--client-port"),
+        PreparationError::Control(error) => error.into(),
+        PreparationError::Command(_) | PreparationError::SetupNotRun(_) => failure,
+        PreparationError::NoGoTests => failure
+            .next("use `go test ./...`, also for Ginkgo, without -c or -exec")
+            .next("a script around it must find `go` on the PATH, or pass GOFLAGS on"),
+        PreparationError::NotRedirected => failure
+            .next("it needs etcd's clientv3, from 3.3 on, in the program of the tests")
+            .next("call the `go` on the PATH, without -toolexec or -gcflags=all=…"),
+        PreparationError::SetupFailed { last_lines, .. }
+        | PreparationError::NotCompiled { last_lines, .. } => {
+            Failure { log: last_lines.join("\n"), ..failure }
+        }
+    }
+}
+
+/// Failure to which the search converts its own errors.
+pub struct SearchFailure(pub Failure);
+
+impl From<PreparationError> for SearchFailure {
+    fn from(error: PreparationError) -> SearchFailure {
+        SearchFailure(preparation_failure(error))
+    }
+}
+
+impl From<InvalidScenario> for SearchFailure {
+    fn from(error: InvalidScenario) -> SearchFailure {
+        SearchFailure(Failure::failed(format!("a plan is invalid: {error}")))
+    }
+}

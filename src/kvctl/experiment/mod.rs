@@ -1,0 +1,62 @@
+//! Shared parts of the commands that run an [experiment](kvraft_trial::experiment): its cluster,
+//! its files and its progress on the terminal.
+
+pub mod accept;
+pub mod guarantees;
+pub mod impact;
+pub mod start;
+mod terminal;
+
+use std::time::Duration;
+
+use kvraft_advice::Command;
+use kvraft_cli::common::interrupt::Interrupt;
+use kvraft_cli::common::temporary_cluster::TemporaryCluster;
+use kvraft_cli::failure::{Exit, Failure};
+use kvraft_control::ClusterStatus;
+use kvraft_trial::quota::NoRoom;
+use kvraft_trial::{TrialError, TrialVerdict};
+
+pub use terminal::{Terminal, Wording};
+
+/// Time allowed for a new cluster to become ready.
+pub const READY_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Starts a new cluster, does `work` on it, and removes it.
+pub async fn on_new_cluster<T>(
+    cluster: TemporaryCluster,
+    nodes: u32,
+    interrupt: &mut Interrupt,
+    work: impl AsyncFnOnce(&TemporaryCluster, ClusterStatus, &mut Interrupt) -> Result<T, Failure>,
+) -> Result<T, Failure> {
+    let started = tokio::select! {
+        started = cluster.start(nodes, READY_TIMEOUT) => started,
+        () = interrupt.wait() => Err(Failure::new(Exit::Interrupted, "interrupted")),
+    };
+    let outcome = match started {
+        Ok(status) => work(&cluster, status, interrupt).await,
+        Err(failure) => Err(failure),
+    };
+    cluster.tear_down(outcome).await
+}
+
+/// Returns the exit code of the worst verdict.
+pub fn exit_code(verdicts: &[TrialVerdict]) -> u8 {
+    match verdicts {
+        _ if verdicts.contains(&TrialVerdict::Violation) => Exit::Violated as u8,
+        _ if verdicts.contains(&TrialVerdict::Unknown) => Exit::Undecided as u8,
+        _ => 0,
+    }
+}
+
+pub fn no_room(error: NoRoom) -> Failure {
+    Failure::new(Exit::Undecided, error.to_string()).suggest("make room", Command::runbook("quota"))
+}
+
+pub fn trial_failure(error: TrialError) -> Failure {
+    match error {
+        TrialError::Control(error) => error.into(),
+        TrialError::Invalid(why) => Failure::usage(why),
+        TrialError::NotNow(_) | TrialError::Recording(_) => Failure::failed(error.to_string()),
+    }
+}
