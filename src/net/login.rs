@@ -68,8 +68,8 @@ impl Login {
 
     /// Like [`Login::token_or_log_in`], but prefers the token that `server` itself has issued.
     ///
-    /// Members of etcd 3.4 and 3.5 refuse each other's tokens. With a single token, calls to both would
-    /// replace it in turn, and do little else than log in.
+    /// Members of etcd 3.4 and 3.5 refuse each other's tokens. With a single token, calls to both
+    /// would replace it in turn, and do little else than log in.
     pub async fn token_for_server<E>(
         &self,
         server: &str,
@@ -89,8 +89,8 @@ impl Login {
         self.0.tokens.lock().await.newest.take_if(|token| token == refused);
     }
 
-    /// Like [`Login::forget_token`], for a token from [`Login::token_for_server`]. If another server has issued the
-    /// token, it remains in use there.
+    /// Like [`Login::forget_token`], for a token from [`Login::token_for_server`]. If another
+    /// server has issued the token, it remains in use there.
     pub async fn forget_token_for_server(&self, server: &str, refused: &Bytes) {
         let mut tokens = self.0.tokens.lock().await;
         tokens.newest.take_if(|token| token == refused);

@@ -172,7 +172,7 @@ impl InFlight {
 
 impl Progress {
     /// Returns the initial progress of a follower. nextIndex is "initialized to leader last log
-    /// index + 1", and matchIndex to 0 (figure 2): the leader hopes for the best, and knows nothing.
+    /// index + 1", and matchIndex to 0 (figure 2). The first probe tests that guess.
     pub fn new(now: Instant, next_index: LogIndex) -> Progress {
         Progress {
             match_index: LogIndex(0),

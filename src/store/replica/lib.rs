@@ -422,8 +422,8 @@ impl<C: Consensus, D: Disk> Replica<C, D> {
 /// Methods for the node and the simulator, which the released library omits.
 #[doc(hidden)]
 impl<C: Consensus, D: Disk> Replica<C, D> {
-    /// Lets the core of the replica [adapt its timeouts](Consensus::adapt_timeouts). The call must come
-    /// before the first event.
+    /// Lets the core of the replica [adapt its timeouts](Consensus::adapt_timeouts). The call must
+    /// come before the first event.
     pub fn adapt_timeouts(&mut self) {
         self.adapts_timeouts = true;
         if let Some(running) = self.running_mut() {

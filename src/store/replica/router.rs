@@ -357,8 +357,8 @@ impl Router {
         cx.pending.unapplied.applied(index);
         for (proposed_in, request_id) in cx.pending.proposed_at(index) {
             let enlisted = self.admin.enlisting.remove(&request_id);
-            // Entries with the same index and term are the same entry (Log Matching, figure 3). Only
-            // now is the write on a majority of disks, so only now is it acknowledged.
+            // Entries with the same index and term are the same entry (Log Matching, figure 3).
+            // Only now is the write on a majority of disks, so only now is it acknowledged.
             let is_own_entry = proposed_in == term;
             match &result {
                 Some(result) if is_own_entry => {

@@ -107,7 +107,10 @@ fn irregular_heartbeats_depose_no_leader() -> TestResult {
         world.idle(15 * SECOND)?;
         let (term, _) = established(&world).unwrap();
         world.idle(60 * SECOND)?;
-        // Probes queue behind late heartbeats, so the leader may hand over once on trial.
+        // Pings queue behind late heartbeats, so the leader may hand over once, even just now.
+        if established(&world).is_none() {
+            world.idle(10 * SECOND)?;
+        }
         let elections = established(&world).unwrap().0.0 - term.0;
         assert!(elections as usize <= handovers(&world).min(1), "seed {seed}");
     }

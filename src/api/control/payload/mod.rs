@@ -33,7 +33,8 @@ fn typed_or_json<T: DeserializeOwned>(
     match (typed, serde_json::from_slice(json?.as_bytes())) {
         (None, parsed) => Ok(parsed?),
         // Cap'n Proto skips unknown fields silently, so a node would enforce only part of a newer
-        // version's fault. Its JSON is well-formed, but does not fit the types that deny such fields.
+        // version's fault. Its JSON is well-formed, but does not fit the types that deny such
+        // fields.
         (Some(Ok(_)), Err(error)) if error.is_data() => Err(error.into()),
         (Some(typed), _) => typed,
     }

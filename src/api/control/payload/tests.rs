@@ -152,7 +152,9 @@ fn an_incomplete_injection_is_refused() {
     let mut root = message.init_root();
     root.reborrow().init_typed_injection();
     assert_refused(injection::read(root.reborrow_as_reader()), "missing field `spec`");
-    root.reborrow().init_typed_injection().init_spec();
+    let mut incomplete = root.reborrow().init_typed_injection();
+    incomplete.set_owner("test");
+    incomplete.init_spec();
     assert_refused(injection::read(root.reborrow_as_reader()), "kind of fault is missing");
     root.reborrow().init_typed_injection().init_spec().set_rings(());
     assert_refused(injection::read(root.into_reader()), "missing field `owner`");

@@ -39,7 +39,9 @@ async fn run(global: &Global, test: Test) -> CommandResult {
     let mut program = test.program();
     if test.go {
         tokio::select! {
-            compiled = program.compile_go(warn_without_hook) => options.packages = compiled.map_err(session::preparation_failure)?,
+            compiled = program.compile_go(warn_without_hook) => {
+                options.packages = compiled.map_err(session::preparation_failure)?;
+            }
             never = report_compilation() => match never {},
             () = interrupts[0].wait() => return Err(Failure::new(Exit::Interrupted, "interrupted")),
         }
