@@ -174,7 +174,7 @@ fn entries_that_fill_all_links_cause_one_handover_but_hide_no_later_sickness() -
     }
     let (_, leader) = established(&world).unwrap();
     around(&mut world, leader, delay(140))?;
-    assert_ne!(successor(&mut world, PROMPTLY)?, leader);
+    assert_ne!(successor(&mut world, 2 * PROMPTLY)?, leader);
     Ok(())
 }
 

@@ -13,7 +13,7 @@
 //! 3. The handover has proved right if the successor stays much faster for ten seconds, or until
 //!    the old leader has shown that it is slow as a follower too.
 //! 4. Otherwise the cluster remembers the old leader's commit time and throughput for ten minutes,
-//!    in which only a leader that is twice as bad by both hands over.
+//!    in which only a leader that is constantly twice as bad by both hands over.
 //! 5. A leader that was already slow when an operator chose it stays until it has recovered.
 //!
 //! ```text
@@ -42,9 +42,8 @@
 //! or a snapshot that fills a slow link for seconds may move one, like any other load.
 //!
 //! **The old leader judges the handover**, and repeats its baseline in each report until it forgets
-//! it. If it restarts, the cluster may make one more handover.
-//!
-//! `kvctl sim --bug slow-leader-stays` shows a group without the rule.
+//! it. If it restarts, the cluster may make one more. `kvctl sim --bug slow-leader-stays` shows a
+//! group without the rule.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -267,7 +266,9 @@ impl HandoverRule {
         let mut drain = Duration::ZERO;
         if let (Impairment::SlowCommits { own, .. }, Some(baseline)) = (handover.cause, self.worst)
         {
-            self.probation = Some(Probation { commit: own, baseline, ..Probation::default() });
+            // Beside one unlucky period, any successor would seem fast.
+            let commit = own.min(meter.before_last.commit.unwrap_or(own));
+            self.probation = Some(Probation { commit, baseline, ..Probation::default() });
             // The entries under way need about one more commit time. If the leader stepped down
             // before that, their clients would not learn the outcome.
             drain = own.min(meter.periods(LONG_PERIODS)) * 2;
@@ -344,7 +345,8 @@ impl HandoverRule {
         let has_settled = view.now >= view.leads_since? + settling_time(view, meter);
         let is_wanted = self.chosen_for == Some(view.term) && self.slow_at_election.is_some();
         // Jitter often makes one server a little slower than another, but never for long.
-        let is_clear = self.sick_commits.0.has_lasted(0) || self.slower.is_constant();
+        let is_clear = self.slower.is_constant()
+            || (self.sick_commits.0.has_lasted(0) && self.baseline().is_none());
         let has_lasted = is_clear && self.slower.has_lasted(self.min_slow_periods);
         let own = meter.last.commit?;
         if is_longer(own, best) && has_lasted && has_settled && !is_wanted {
@@ -375,14 +377,11 @@ impl HandoverRule {
         let (disk, slow_disk) = self.sick_disk;
         // Slowness that comes and goes matters only in a leader.
         let recurs = view.leads_since.is_some() && commits.has_lasted(self.min_slow_periods);
-        let impairment = match () {
-            _ if stays_full(view.now, meter) => Some(Impairment::FullDisk),
-            _ if disk.is_steady => slow_disk,
-            _ if commits.is_steady || recurs => slow_commits,
-            _ => None,
-        };
+        let full_disk = stays_full(view.now, meter).then_some(Impairment::FullDisk);
+        let slow_disk = if disk.is_steady { slow_disk } else { None };
+        let slow_commits = if commits.is_steady || recurs { slow_commits } else { None };
         Speed {
-            impairment,
+            impairment: full_disk.or(slow_disk).or(slow_commits),
             can_others_commit: can_others_commit(meter, view.group),
             handover: self.last.map(|(handover, _)| handover),
             remembers_trial: self.baseline().is_some(),

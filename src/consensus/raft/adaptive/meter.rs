@@ -272,7 +272,7 @@ impl Meter {
             commit = commit.max(disk);
         }
         let throughput = (bytes as f64 / commit.max(batches.sum).as_secs_f64()) as u64;
-        let throughput = if pending <= batches.sum { Some(throughput) } else { None };
+        let throughput = (pending <= batches.sum).then_some(throughput);
         Period { commit: Some(commit), throughput, disk }
     }
 
