@@ -107,13 +107,13 @@ pub fn parse_size(text: &str) -> Result<usize, String> {
     let factor = match unit.to_ascii_lowercase().as_str() {
         "" | "b" | "byte" | "bytes" => 1,
         "kb" => 1_000,
-        "k" | "kib" => 1 << 10,
+        "k" | "ki" | "kib" => 1 << 10,
         "mb" => 1_000_000,
-        "m" | "mib" => 1 << 20,
+        "m" | "mi" | "mib" => 1 << 20,
         "gb" => 1_000_000_000,
-        "g" | "gib" => 1 << 30,
+        "g" | "gi" | "gib" => 1 << 30,
         "tb" => 1_000_000_000_000,
-        "t" | "tib" => 1 << 40,
+        "t" | "ti" | "tib" => 1 << 40,
         _ => return Err(invalid()),
     };
     let is_whole = factor > 1 || number.places == 0;

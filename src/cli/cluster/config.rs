@@ -3,17 +3,18 @@
 use serde::Serialize;
 use serde_json::Value;
 
+use super::pending::{self, plain};
 use super::settings::check_engine;
 use crate::Global;
 use crate::common::job::{Job, Needs};
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format};
-use kvraft_advice::{Advice, Command};
+use kvraft_advice::Command;
+use kvraft_config::ClusterConfig;
+use kvraft_config::applied::Pending;
 use kvraft_config::requests::RequestSettings;
 use kvraft_config::settings::{self, Change, Current, Edit, EditError, EditedFile};
-use kvraft_config::{ClusterConfig, applied};
 use kvraft_handle::check_config;
-use kvraft_handle::error::SupervisorView;
 use kvraft_supervisor::launch::DEFAULT_NODES;
 
 /// Indent of a setting's meaning.
@@ -31,7 +32,8 @@ Examples:
   kvctl config set storage.quota=8GiB
   kvctl cluster up --set quota=8GiB     the same for a new cluster
 
-JSON fields: schema_version, settings: key, value, default (both null if there is none), meaning")]
+JSON fields: schema_version, settings: key, value, default (both null if there is none), meaning,
+pending (true if the value is not in effect yet)")]
 pub struct Config {
     /// Part of the keys to show
     #[arg(value_name = "WORD")]
@@ -54,7 +56,8 @@ JSON fields: same as `kvctl config`")]
     },
     /// Check and change settings, and say whether that needs a restart
     ///
-    /// The comments in cluster.toml stay. If one value is wrong, nothing changes.
+    /// A setting of the supervisor takes effect at once. `kvctl cluster restart` gives the others
+    /// to the nodes. The comments in cluster.toml stay. If one value is wrong, nothing changes.
     #[command(after_help = "\
 Examples:
   kvctl config set storage.quota=8GiB history=1h
@@ -93,39 +96,31 @@ struct Row {
     value: Value,
     default: Value,
     meaning: &'static str,
-}
-
-impl From<Current> for Row {
-    fn from(Current { key, setting, value }: Current) -> Row {
-        Row { key, value, default: setting.default_value(), meaning: setting.meaning }
-    }
+    pending: bool,
 }
 
 impl Row {
-    fn of(all: &[Current], edit: &Edit) -> Row {
+    fn new(Current { key, setting, value }: Current, pending: &[Pending]) -> Row {
+        let pending = pending.iter().any(|setting| setting.key == key);
+        Row { key, value, default: setting.default_value(), meaning: setting.meaning, pending }
+    }
+
+    fn of(all: &[Current], edit: &Edit, pending: &[Pending]) -> Row {
         let key = edit.key();
         let found = all.iter().find(|current| current.key == key);
         let value = found.map(|current| current.value.clone()).unwrap_or_default();
-        Current { key, setting: edit.setting, value }.into()
+        Row::new(Current { key, setting: edit.setting, value }, pending)
     }
 
     fn headline(&self) -> String {
         let Row { key, value, default, .. } = self;
-        match (value, default) {
+        let headline = match (value, default) {
             (Value::Null, _) => format!("{key} is not set"),
             (_, Value::Null) => format!("{key} = {}", plain(value)),
             _ if value == default => format!("{key} = {} (the default)", plain(value)),
             _ => format!("{key} = {} (default: {})", plain(value), plain(default)),
-        }
-    }
-}
-
-/// Returns a value as `config set` takes it.
-fn plain(value: &Value) -> String {
-    match value {
-        Value::Null => String::new(),
-        Value::String(text) => text.clone(),
-        other => settings::as_toml(other),
+        };
+        if self.pending { headline + ", pending" } else { headline }
     }
 }
 
@@ -137,9 +132,9 @@ pub fn job(command: Config) -> Job {
 
 async fn run(global: &Global, command: Config) -> CommandResult {
     match (command.action, command.word) {
-        (None, word) => list(global, &word.unwrap_or_default())?,
+        (None, word) => list(global, &word.unwrap_or_default()).await?,
         (Some(_), Some(word)) => return Err(Failure::usage(format!("unexpected word `{word}`"))),
-        (Some(Action::Get { key }), None) => get(global, &key)?,
+        (Some(Action::Get { key }), None) => get(global, &key).await?,
         (Some(Action::Set { settings }), None) => {
             let edits = parse_all(global, &joined(settings), str::parse)?;
             change(global, &edits).await?;
@@ -181,9 +176,19 @@ fn read(global: &Global) -> Result<Vec<Current>, Failure> {
     Ok(settings::current(&super::settings::new_config(global, DEFAULT_NODES)?, Default::default()))
 }
 
-fn list(global: &Global, word: &str) -> Result<(), Failure> {
-    let all = read(global)?.into_iter();
-    let rows = Vec::from_iter(all.filter(|it| it.key.contains(word)).map(Row::from));
+/// Returns the pending settings whose keys contain `word`.
+async fn warn_about_pending(global: &Global, word: &str) -> Vec<Pending> {
+    let pending = pending::ask(global).await.map(|all| {
+        Vec::from_iter(all.into_iter().flatten().filter(|setting| setting.key.contains(word)))
+    });
+    pending::warn(global, &pending);
+    pending.unwrap_or_default()
+}
+
+async fn list(global: &Global, word: &str) -> Result<(), Failure> {
+    let all = read(global)?.into_iter().filter(|current| current.key.contains(word));
+    let pending = warn_about_pending(global, word).await;
+    let rows = Vec::from_iter(all.map(|current| Row::new(current, &pending)));
     if rows.is_empty() {
         return Err(Failure::usage(format!("no key of a setting contains `{word}`"))
             .suggest("list the settings", global.command("config")));
@@ -203,9 +208,10 @@ fn list(global: &Global, word: &str) -> Result<(), Failure> {
     }
 }
 
-fn get(global: &Global, key: &str) -> Result<(), Failure> {
+async fn get(global: &Global, key: &str) -> Result<(), Failure> {
     let keys = parse_all(global, &[key.to_owned()], Edit::unset)?;
-    let row = Row::of(&read(global)?, &keys[0]);
+    let all = read(global)?;
+    let row = Row::of(&all, &keys[0], &warn_about_pending(global, &keys[0].key()).await);
     match global.output {
         Format::Json => output::json(&ConfigOutput { settings: vec![row], needs_restart: None }),
         Format::Table | Format::Name => output::verbatim(plain(&row.value)),
@@ -221,13 +227,19 @@ async fn change(global: &Global, edits: &[Edit]) -> Result<(), Failure> {
         Failure::failed(error.to_string()).suggest("give a new cluster its settings", up)
     })?;
     directory.check_owner()?;
-    let before = ClusterConfig::read(&directory.cluster_toml()).ok();
     let mut file = EditedFile::open(&directory.cluster_toml())?;
     let refuse = |error| {
         let keys = Vec::from_iter(edits.iter().map(Edit::key)).join(", ");
         Failure::usage(format!("{keys}: {error}; nothing was changed"))
     };
-    let config = file.change(edits).map_err(refuse)?;
+    let config = match file.change(edits) {
+        Ok(config) => config,
+        // The edits may be right, and the file wrong in another place.
+        Err(error) => match ClusterConfig::read(&directory.cluster_toml()) {
+            Ok(_) => return Err(refuse(error)),
+            Err(in_file) => return Err(Failure::usage(format!("{in_file}; nothing was changed"))),
+        },
+    };
     let old_requests = RequestSettings::of_cluster(directory.path())?;
     let requests = Edit::apply_to_requests(edits, old_requests, &config).map_err(refuse)?;
     check_config(cluster.engine(), &config)?;
@@ -236,24 +248,17 @@ async fn change(global: &Global, edits: &[Edit]) -> Result<(), Failure> {
     })?;
     file.save()?;
 
-    let is_running = !matches!(cluster.supervisor_view().await, SupervisorView::Silent);
-    let commands = if !applied::edits(&directory, &config).is_empty() {
-        vec![global.command("cluster down"), global.command("cluster up")]
-    } else if before.is_none_or(|before| before.tls != config.tls) || requests != old_requests {
-        vec![global.command("cluster restart")]
-    } else {
-        Vec::new()
-    };
+    let pending = pending::ask(global).await?;
     let all = settings::current(&config, requests);
-    let rows = edits.iter().map(|edit| Row::of(&all, edit)).collect();
-    print_change(global, rows, is_running.then_some(commands))
+    let row = |edit| Row::of(&all, edit, pending.as_deref().unwrap_or_default());
+    print_change(global, edits.iter().map(row).collect(), pending)
 }
 
 fn check_can_change(global: &Global, edit: &Edit) -> Result<(), Failure> {
     let key = edit.key();
     let fixed = Failure::usage(format!("`{key}` cannot change after the cluster was created"));
     match edit.setting.change {
-        Change::DownAndUp | Change::RestartNodes => Ok(()),
+        Change::AtOnce | Change::RestartNodes | Change::DownAndUp => Ok(()),
         Change::SwitchTls => Err(Failure::usage(format!("`{key}` has a command of its own"))
             .suggest("for example", global.command("cluster tls require"))),
         Change::Never if key == "nodes" => {
@@ -265,24 +270,24 @@ fn check_can_change(global: &Global, edit: &Edit) -> Result<(), Failure> {
     }
 }
 
-/// `restart` has the commands that apply the change, or is `None` if the cluster is down.
+/// `pending` is `None` if the cluster is down.
 fn print_change(
     global: &Global,
     rows: Vec<Row>,
-    restart: Option<Vec<Command>>,
+    pending: Option<Vec<Pending>>,
 ) -> Result<(), Failure> {
     match global.output {
         Format::Json => {
-            let needs_restart = Some(restart.is_some_and(|commands| !commands.is_empty()));
+            let needs_restart = Some(pending.is_some_and(|pending| !pending.is_empty()));
             output::json(&ConfigOutput { settings: rows, needs_restart })
         }
         Format::Name => rows.iter().try_for_each(|row| output::verbatim(&row.key)),
         Format::Table => {
             rows.iter().try_for_each(|row| output::line(row.headline()))?;
-            match restart {
+            match pending.as_deref() {
                 None => output::note("this takes effect when the cluster starts"),
-                Some(commands) if commands.is_empty() => output::note("no restart is needed"),
-                Some(commands) => output::hint(Advice::new("this needs a restart", commands)),
+                Some([]) => output::note("this is in effect"),
+                Some(pending) => output::hint(pending::advice(global, pending)),
             }
             Ok(())
         }

@@ -14,6 +14,7 @@ pub mod logs;
 pub mod member;
 pub mod node;
 pub mod options;
+pub mod pending;
 mod ports;
 pub mod recover;
 pub mod restart;

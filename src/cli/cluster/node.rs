@@ -103,7 +103,7 @@ async fn run(global: &Global, command: Node) -> CommandResult {
         acted.map_err(|error| action_failure(global, action, error))?;
     }
     if matches!(action, Action::Start | Action::Restart) {
-        cluster::restart::warn_about_edits(global);
+        cluster::restart::warn_about_edits(global).await;
     }
     let mut nodes = Vec::new();
     let mut selected = resolve(&supervisor, &selectors).await?;

@@ -6,13 +6,17 @@ use std::time::Duration;
 use serde::Serialize;
 use tokio::time::Instant;
 
+use super::pending;
 use crate::Global;
 use crate::common::job::{Job, Needs};
 use crate::common::member_by_member::{self, Procedure};
 use crate::common::units::parse_positive_duration;
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format};
-use kvraft_config::{ClusterConfig, applied};
+use kvraft_advice::Advice;
+use kvraft_config::ClusterConfig;
+use kvraft_config::applied::Pending;
+use kvraft_config::settings::Change;
 use kvraft_control::{Action, ControlError, SupervisorClient};
 use kvraft_handle::HandleError;
 use kvraft_net::tls::cluster_mode;
@@ -26,6 +30,9 @@ const READY_TIMEOUT: Duration = Duration::from_secs(30);
 ///
 /// The followers restart first. The leader restarts last, after it has transferred its leadership.
 /// Each node must be ready again before the next one restarts. Stopped nodes stay stopped.
+///
+/// This applies the pending settings of `kvctl config`. If a node does not come back, the command
+/// stops, and names the way back.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -70,29 +77,21 @@ async fn run(global: &Global, command: Restart) -> CommandResult {
     Ok(0)
 }
 
-/// Names the edits of `cluster.toml` that a start of a node does not apply.
-pub fn warn_about_edits(global: &Global) {
-    let Ok(directory) = global.cluster().directory() else { return };
-    if global.remote.replaces_local_cluster() {
-        return;
-    }
-    let config = match ClusterConfig::read(&directory.cluster_toml()) {
-        Ok(config) => config,
-        Err(error) => return output::warn(format!("the nodes keep their settings: {error}")),
+/// Warns about the edits that a start of a node does not apply, and returns those that it does.
+pub async fn warn_about_edits(global: &Global) -> Vec<Pending> {
+    let mut all = pending::ask(global).await.map(Option::unwrap_or_default);
+    let is_one_step = || {
+        let directory = global.cluster().directory().ok()?;
+        let wanted = ClusterConfig::read(&directory.cluster_toml()).ok()?.tls.mode;
+        Some(cluster_mode(&directory).towards(wanted) == wanted)
     };
-    let mut edits = applied::edits(&directory, &config);
-    // A node that skipped a mode could not talk to the running ones.
-    if cluster_mode(&directory).towards(config.tls.mode) != config.tls.mode {
-        edits.push("tls.mode".to_owned());
+    let mut applied = Vec::new();
+    if let Ok(all) = &mut all {
+        all.retain(|setting| setting.change != Change::SwitchTls || is_one_step() != Some(true));
+        applied.extend(all.extract_if(.., |setting| setting.change == Change::RestartNodes));
     }
-    if !edits.is_empty() {
-        output::warn(format!(
-            "cluster.toml has edits that are not applied: {}; to apply them, run `{}` and `{}`",
-            edits.join(", "),
-            global.command("cluster down"),
-            global.command("cluster up")
-        ));
-    }
+    pending::warn(global, &all);
+    applied
 }
 
 /// Prints that a node has restarted.
@@ -105,9 +104,9 @@ pub async fn restart_all(
     report: Report<'_>,
 ) -> Result<Vec<NodeId>, Failure> {
     let supervisor = &global.cluster().supervisor().await?;
-    warn_about_edits(global);
+    let edits = warn_about_edits(global).await;
     let nodes = rolling_restart::order(&supervisor.status().await?);
-    let scope = Scope::Cluster;
+    let scope = Scope::Cluster { edits };
     Restarts { global, supervisor, options, scope, report, done: Vec::new() }.run(nodes).await
 }
 
@@ -129,8 +128,8 @@ pub async fn restart_nodes(
 }
 
 enum Scope {
-    /// Every node must become ready.
-    Cluster,
+    /// Every node must become ready, with the settings that were pending.
+    Cluster { edits: Vec<Pending> },
     /// The user has chosen the nodes, perhaps in a cluster without a quorum. So a node must become
     /// ready only if it was before, and if another one follows.
     Nodes { count: usize },
@@ -193,9 +192,17 @@ impl Procedure for Restarts<'_> {
                 return error.into();
             }
             let kvctl = self.global.kvctl();
-            Failure::from(error)
+            let failure = Failure::from(error)
                 .suggest("check the nodes", kvctl.command("cluster status"))
-                .suggest("check its log", kvctl.command("cluster logs").option("--node", node))
+                .suggest("check its log", kvctl.command("cluster logs").option("--node", node));
+            match &self.scope {
+                Scope::Cluster { edits } if !edits.is_empty() => {
+                    let mut commands = pending::way_back(self.global, edits);
+                    commands.push(kvctl.command("node restart").arg(node));
+                    failure.next(Advice::new("go back to the earlier settings", commands))
+                }
+                _ => failure,
+            }
         })?;
         self.done.push(node);
         Ok(())

@@ -55,7 +55,7 @@ state_hash, uptime_millis, log_bytes, segments, disk_full, ready, peers, voters,
 snapshot_index, snapshot_bytes, transfer_target, durability, build, faults, faults_version,
 last_member, snapshots_installed, links: peer, connected, sent_messages, sent_bytes, deliveries,
 delivery_micros, dropped, faulted, under_way; served: reads, writes, failed, commits,
-commit_micros), report_millis; engine (kvraft, etcd). For an etcd, see
+commit_micros), report_millis; engine (kvraft, etcd); pending_settings (keys). For an etcd, see
 `kvctl help docs real-etcd`")]
 pub struct Status {}
 
@@ -81,6 +81,7 @@ pub fn print(global: &Global, report: &ClusterReport) -> Result<(), Failure> {
     let remote = global.cluster().hosts();
     match global.output {
         Format::Json => {
+            let pending = super::pending::of(global, status);
             let (convicted, hosts) = (status.convicted(), remote.map(Hosts::of_members));
             let engine = engine::of_status(status).name();
             let diagnosis = Diagnosis::of(report);
@@ -97,6 +98,7 @@ pub fn print(global: &Global, report: &ClusterReport) -> Result<(), Failure> {
                 consensus: status.consensus(),
                 convicted,
                 hosts,
+                pending_settings: pending.iter().flatten().map(|setting| &*setting.key).collect(),
             })
         }
         Format::Name => status.nodes.iter().try_for_each(|n| output::verbatim(n.node.to_string())),
@@ -118,6 +120,7 @@ struct ClusterStatusOutput<'a> {
     consensus: Algorithm,
     convicted: Vec<NodeId>,
     hosts: Option<BTreeMap<NodeId, HostPort>>,
+    pending_settings: Vec<&'a str>,
 }
 
 fn tls_mode(global: &Global, report: &ClusterReport) -> Result<TlsMode, Failure> {
@@ -141,6 +144,7 @@ pub fn print_table(
 ) -> Result<(), Failure> {
     let tls = tls_mode(global, report)?;
     let ClusterReport { status, health, .. } = report;
+    super::pending::warn(global, &super::pending::of(global, status));
     let running = status.nodes.iter().filter(|node| node.state == State::Running).count();
     let Capabilities { stable_leader, term_name: term, .. } = status.consensus().capabilities();
     let leader = match status.leader {

@@ -185,9 +185,7 @@ pub async fn run(global: &Global, command: Up) -> CommandResult {
     if let Some(mode) = command.timeouts {
         choose_timeouts(global, &directory, mode, running)?;
     }
-    if running {
-        super::restart::warn_about_edits(global);
-    } else {
+    if !running {
         launch::check_ports(&directory, &config)?;
     }
     let until_exit_of = command.foreground.then(std::process::id);

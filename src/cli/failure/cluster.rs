@@ -83,6 +83,7 @@ impl From<EngineError> for Failure {
             | EngineError::GatewayErrorsOfEtcd
             | EngineError::InvalidSettings(_)
             | EngineError::Config(_)
+            | EngineError::File(_)
             | EngineError::RefusesFlags { .. } => Failure::usage(message),
             EngineError::OtherEngine(_) | EngineError::OtherGatewayErrors(_) => Failure::usage(
                 message,

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::Global;
+use crate::cluster::pending;
 use crate::common::job::{Job, Needs};
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format, Progress};
@@ -54,6 +55,12 @@ async fn run(global: &Global, _: &Doctor) -> CommandResult {
             let advice = Advice::run("check the nodes", kvctl.command("cluster status"));
             vec![DoctorCheck::warn("store", format!("not checked: {error}"), advice)]
         }));
+        if let Ok(Some(pending)) = pending::ask(global).await
+            && !pending.is_empty()
+        {
+            let finding = "some are pending, so the cluster does not run as its file says";
+            checks.push(DoctorCheck::warn("settings", finding, pending::advice(global, &pending)));
+        }
     }
     drop(progress);
     if kvraft_doctor::data_directory().is_none() && has_endpoints {

@@ -27,7 +27,7 @@ pub enum ClientPort {
 }
 
 pub trait Backend {
-    fn config(&self) -> &ClusterConfig;
+    fn config(&self) -> std::rc::Rc<ClusterConfig>;
     fn report(&self) -> ClusterReport;
     /// Returns the name and version of the store that the nodes run, unless it is kvraft.
     fn foreign_engine(&self, status: &ClusterStatus) -> Option<String>;

@@ -9,6 +9,7 @@ use kvraft_config::etcd::{EtcdSettings, settings_file};
 use kvraft_config::gateway_errors::{self, GatewayErrors};
 use kvraft_config::{ClusterConfig, ClusterDirectory};
 use kvraft_engine::{Engine, EngineSettings, Etcd, Kvraft, kvraft_settings, needs_files};
+use kvraft_supervisor::settings_check::check_files;
 
 /// One of the engines.
 #[derive(Clone, Copy, Debug)]
@@ -114,9 +115,10 @@ impl EngineChoice<'_> {
     }
 }
 
-/// Refuses the settings that the engine's nodes cannot follow.
+/// Refuses the settings that the engine's nodes cannot follow, or whose files they cannot use.
 pub fn check_config(engine: &dyn Engine, config: &ClusterConfig) -> Result<(), HandleError> {
-    Ok(engine.check_config(config).map_err(EngineError::Config)?)
+    engine.check_config(config).map_err(EngineError::Config)?;
+    Ok(check_files(config).map_err(EngineError::File)?)
 }
 
 /// Records the engine of a cluster, with its settings.

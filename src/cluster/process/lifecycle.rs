@@ -135,6 +135,11 @@ impl Lifecycle {
         }
     }
 
+    #[doc(hidden)]
+    pub fn set_policy(&mut self, policy: Supervision) {
+        self.policy = policy;
+    }
+
     /// Current state of the node.
     pub fn state(&self) -> State {
         self.state

@@ -277,7 +277,7 @@ impl AdminClient {
         to: Option<NodeId>,
         timeout: Duration,
     ) -> Result<LeaderTransfer, GoalError> {
-        if !self.cluster.config.consensus.capabilities().stable_leader {
+        if !self.cluster.config().consensus.capabilities().stable_leader {
             return Err(Refusal::NoStableLeader.into());
         }
         let deadline = TokioInstant::now() + timeout;

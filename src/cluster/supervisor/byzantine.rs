@@ -60,12 +60,12 @@ pub(super) fn check_lies(
     yes: bool,
 ) -> Result<Option<Danger>, Refusal> {
     let Some(liar) = liars_in(fault).next() else { return Ok(None) };
-    let algorithm = cluster.config.consensus;
+    let algorithm = cluster.config().consensus;
     let lies = fault.effects_on(liar).lies;
     if let Some(lie) = lies.into_iter().find(|lie| !lie.applies_to(algorithm)) {
         return Err(Refusal::LieNeedsCertificates(lie));
     }
-    let nodes = cluster.config.nodes as usize;
+    let nodes = cluster.config().nodes as usize;
     let liars = active.iter().chain([fault]).flat_map(liars_in).collect::<BTreeSet<_>>().len();
     let tolerated = algorithm.fault_model().tolerated(nodes);
     let danger = if !algorithm.capabilities().signatures {
@@ -75,13 +75,13 @@ pub(super) fn check_lies(
     } else {
         return Ok(None);
     };
-    danger.warn_or_refuse(cluster.config.protected && !yes)
+    danger.warn_or_refuse(cluster.config().protected && !yes)
 }
 
 /// Copies the first valid proof against each node to the cluster's directory, and records it
 /// in the history. A node's file counts only if its signatures hold.
 pub(super) async fn collect_evidence(cluster: Rc<Cluster>) {
-    if !cluster.config.consensus.capabilities().signatures {
+    if !cluster.config().consensus.capabilities().signatures {
         return;
     }
     let keys = match PublicKeys::read(&public_keys_file(cluster.directory.path())) {
@@ -89,7 +89,7 @@ pub(super) async fn collect_evidence(cluster: Rc<Cluster>) {
         Err(error) => return tracing::error!(target: LOG_TARGET, "{error}"),
     };
     loop {
-        for culprit in cluster.config.node_ids() {
+        for culprit in cluster.config().node_ids() {
             let path = evidence_file(cluster.directory.path(), culprit);
             if !path.exists()
                 && let Some((file, what)) = find_evidence(&cluster, culprit, &keys)
@@ -108,7 +108,7 @@ fn find_evidence(
     culprit: NodeId,
     keys: &PublicKeys,
 ) -> Option<(EvidenceFile, String)> {
-    cluster.config.node_ids().find_map(|witness| {
+    cluster.config().node_ids().find_map(|witness| {
         let path = evidence_file(cluster.directory.node(witness).path(), culprit);
         let file = EvidenceFile::read(&path).ok()?;
         let evidence = file.verify(keys).ok().filter(|it| it.culprit() == culprit)?;

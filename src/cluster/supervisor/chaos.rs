@@ -95,7 +95,7 @@ impl Faults {
         yes: bool,
     ) -> Result<InjectionResult, Refusal> {
         self.distributor.check_remote_faults(Some(&injection.wish)).await?;
-        let (view, model) = (self.leadership.view(), self.cluster.config.fault_model());
+        let (view, model) = (self.leadership.view(), self.cluster.config().fault_model());
         let fault = injection.start(self.next_id()?, &view, model, unix_millis())?;
         let warning = self.prepare(&fault, yes)?;
         self.enforce(fault, warning).await
@@ -110,7 +110,7 @@ impl Faults {
         let names = injection.clients.iter().map(|spec| &spec.client);
         check_known(names, &self.cluster.state().clients.ports).map_err(Refusal::Passed)?;
         let commit_index = self.fetch_progress().await.commit_index;
-        let model = self.cluster.config.fault_model();
+        let model = self.cluster.config().fault_model();
         let mut view = self.leadership.view();
         view.standing.commit_index = commit_index;
         let id = self.next_id()?;
@@ -200,7 +200,7 @@ impl Faults {
         self.check_engine(fault)?;
         self.end_finished_faults();
         let danger = check_lies(&self.cluster, fault, &self.cluster.state().chaos.faults, yes)?;
-        let refuses = self.cluster.config.protected && !yes;
+        let refuses = self.cluster.config().protected && !yes;
         let loss = Availability::of(&self.leadership).check(|it| it.with_fault(fault), refuses)?;
         let slowness = slow_faults::check(&self.leadership, fault);
         self.effects.check(fault)?;
@@ -218,7 +218,7 @@ impl Faults {
         self.cluster.check_up()?;
         self.end_finished_faults();
         if !matches!(action, Action::Start | Action::Resume) {
-            let refuses = self.cluster.config.protected && !yes;
+            let refuses = self.cluster.config().protected && !yes;
             Availability::of(&self.leadership).check(|it| it.without_node(id), refuses)?;
         }
         let has_process = self.nodes.process(id).is_some();
@@ -310,7 +310,7 @@ impl Faults {
     /// Resolves the faults again for the current nodes.
     fn follow_members(&self) {
         let view = self.leadership.view();
-        let model = self.cluster.config.fault_model();
+        let model = self.cluster.config().fault_model();
         let before = self.cluster.state().chaos.faults.clone();
         let ended = self.revise(FaultEnd::NodesRemoved, |fault| for_members(fault, &view, model));
         if self.cluster.state().chaos.faults != before {
@@ -367,7 +367,7 @@ impl Faults {
         };
         let mut healed: Vec<Healed> =
             ended.iter().map(|fault| fault.healed(now, progress)).collect();
-        let model = self.cluster.config.fault_model();
+        let model = self.cluster.config().fault_model();
         for (summary, fault) in healed.iter().zip(&ended) {
             self.record_ended_fault(EndedFault { healed: summary.clone(), why: None });
             self.cluster.record_event(None, ClusterEvent::FaultHealed { fault, summary, model });

@@ -18,8 +18,9 @@ use crate::events::{ClusterEvent, EventLog};
 use crate::metrics::Metrics;
 use crate::refusal::Refusal;
 use crate::remote::cluster::RemoteCluster;
+use crate::settings_check::check_files;
 use crate::state::{NodeRecord, StateFile, addresses_in};
-use kvraft_config::{Address, ClusterConfig, ClusterDirectory};
+use kvraft_config::{Address, ClusterConfig, ClusterDirectory, applied};
 use kvraft_control::{Stopped, VerdictReport};
 use kvraft_monitoring::files::{Labels, Target, Targets};
 use kvraft_monitoring::{MonitoredCluster, MonitoringAddresses, MonitoringSettings};
@@ -40,7 +41,9 @@ pub(super) enum Phase {
 
 pub struct Cluster {
     pub directory: ClusterDirectory,
-    pub config: ClusterConfig,
+    config: RefCell<Rc<ClusterConfig>>,
+    /// `cluster.toml` as this supervisor last read it.
+    config_file: Cell<Option<FileVersion>>,
     pub engine: &'static dyn Driver,
     pub metrics: Metrics,
     /// Set if the nodes run on other machines.
@@ -83,7 +86,8 @@ impl Cluster {
             inode: kvraft_process::inode(directory.path()),
             written: version_of(&directory.supervisor_json()).into(),
             directory,
-            config,
+            config: Rc::new(config).into(),
+            config_file: None.into(),
             metrics,
             remote,
             events,
@@ -94,6 +98,31 @@ impl Cluster {
             saved,
             version,
         }
+    }
+
+    pub fn config(&self) -> Rc<ClusterConfig> {
+        self.config.borrow().clone()
+    }
+
+    /// Takes over an edit of `cluster.toml`, unless a start would refuse it.
+    pub fn reload_config(&self) {
+        let path = self.directory.cluster_toml();
+        let version = version_of(&path);
+        if self.remote.is_some() || self.config_file.replace(version) == version {
+            return;
+        }
+        let Ok(edited) = ClusterConfig::read(&path) else { return };
+        let config = applied::usable_part(&self.config(), edited);
+        let is_valid = self.engine.check_config(&config).is_ok() && check_files(&config).is_ok();
+        if config == *self.config() || !is_valid || !self.has_directory() {
+            return;
+        }
+        if let Err(error) = applied::record(&self.directory, &config) {
+            tracing::warn!(target: LOG_TARGET, "cannot record the applied settings: {error}");
+        }
+        tracing::info!(target: LOG_TARGET, "cluster.toml has changed: nodes now start with it");
+        self.config.replace(Rc::new(config));
+        self.updates.notify();
     }
 
     pub fn state(&self) -> Ref<'_, StateFile> {
@@ -252,7 +281,7 @@ impl MonitoredCluster for Cluster {
 
     fn targets(&self) -> Option<Targets> {
         self.check_up().ok()?;
-        let (state, cluster) = (self.state(), self.config.name.to_string());
+        let (state, cluster) = (self.state(), self.config().name.to_string());
         let target = |at: SocketAddr, node: Option<String>| Target {
             targets: [at.to_string()],
             labels: Labels { cluster: cluster.clone(), node },

@@ -66,7 +66,7 @@ impl Supervisor {
         let nodes = Rc::new(Nodes::new(cluster.clone(), starts));
         let (leader, term, pending_faults, ended, lock, throughput) = Default::default();
         let (settings, acceptor) =
-            (cluster.config.tls.into(), Acceptor::new(Protocol::Http1, None).into());
+            (cluster.config().tls.into(), Acceptor::new(Protocol::Http1, None).into());
         let copy = RefCell::default();
         let tls = Rc::new(ClusterTls { cluster: cluster.clone(), settings, acceptor, copy });
         let leadership =
@@ -181,7 +181,7 @@ impl Supervisor {
         if self.cluster.check_up().is_err() {
             return self.wait_until_down().await;
         }
-        let grace = grace.unwrap_or(self.cluster.config.supervisor.stop_grace());
+        let grace = grace.unwrap_or(self.cluster.config().supervisor.stop_grace());
         self.cluster.phase.replace(Phase::GoingDown);
         self.cluster.state_mut().mode = Mode::Down;
         for record in self.cluster.state_mut().nodes.values_mut() {

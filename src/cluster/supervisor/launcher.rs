@@ -38,8 +38,8 @@ use super::process_faults::ProcessFaults;
 use super::tls::ClusterTls;
 use kvraft_config::requests::RequestSettings;
 use kvraft_config::{
-    NodeDirectory, client_threads, gateway_errors, lowered_limits, rescue_directory, rescued_files,
-    timeout_mode,
+    NodeDirectory, applied, client_threads, gateway_errors, lowered_limits, rescue_directory,
+    rescued_files, timeout_mode,
 };
 use kvraft_control::{Action, MembershipIntent};
 use kvraft_process::lifecycle::{EXIT_REFUSED, LifecycleAction, StartReason};
@@ -77,6 +77,7 @@ impl Launcher {
         let lock = self.nodes.get(id).map(|node| node.starting.clone());
         let Some(lock) = lock else { return };
         let _one_at_a_time = lock.lock().await;
+        self.cluster.reload_config();
         self.tls.prepare_tls().await;
         // Without its directory, the cluster is about to go down.
         if !self.nodes.is_current_start(id, start) || !self.cluster.has_directory() {
@@ -112,6 +113,9 @@ impl Launcher {
                 return;
             }
         };
+        if let Err(error) = applied::record_start(&self.cluster.directory, id, &config, requests) {
+            tracing::warn!(target: LOG_TARGET, node = %id, "cannot record its settings: {error}");
+        }
         let spawn = |mut command: Command| {
             command
                 .arg(self.cluster.engine.run_command())
@@ -257,7 +261,7 @@ impl Launcher {
     fn expect_exit_if_leaving(&self, id: NodeId) {
         let standing = self.cluster.state().nodes.get(&id).map(|record| record.standing);
         if standing == Some(MembershipIntent::Leaving) {
-            let grace = self.cluster.config.supervisor.stop_grace();
+            let grace = self.cluster.config().supervisor.stop_grace();
             self.nodes
                 .transition(id, |node, now| node.act(now, Action::Stop, grace).unwrap_or_default());
         }

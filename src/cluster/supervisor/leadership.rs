@@ -26,7 +26,7 @@ impl Leadership {
     /// latest term. Reports of other nodes do not count: followers name a killed leader until they
     /// elect the next one, and by then it may be running again as a follower.
     pub fn update_leader(&self) {
-        if !self.cluster.config.consensus.capabilities().stable_leader {
+        if !self.cluster.config().consensus.capabilities().stable_leader {
             return self.update_proposer();
         }
         let answers =
@@ -73,7 +73,7 @@ impl Leadership {
 
     /// Returns the maximum wait for a leader.
     pub fn timeout(&self) -> Duration {
-        leader_timeout(&self.cluster.config.timings, &self.nodes.election_timeouts())
+        leader_timeout(&self.cluster.config().timings, &self.nodes.election_timeouts())
     }
 
     pub async fn known_leader(&self) -> Result<NodeId, Refusal> {

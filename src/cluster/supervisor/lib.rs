@@ -62,6 +62,8 @@ pub mod remote;
 pub mod rolling_restart;
 mod run;
 mod server;
+#[doc(hidden)]
+pub mod settings_check;
 mod slow_faults;
 pub mod state;
 mod status;

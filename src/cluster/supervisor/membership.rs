@@ -87,7 +87,7 @@ impl Membership {
         &self,
         deadline: TokioInstant,
     ) -> Result<tokio::sync::MutexGuard<'_, ()>, GoalError> {
-        if !self.cluster.config.consensus.capabilities().membership_changes {
+        if !self.cluster.config().consensus.capabilities().membership_changes {
             return Err(Refusal::FixedMembers.into());
         }
         let turn = tokio::time::timeout_at(deadline, self.lock.lock()).await;
@@ -113,8 +113,8 @@ impl Membership {
         let order = self.cluster.engine.join_order();
         if order == JoinOrder::AddFirst {
             // Until the node runs, the others know it by this file.
-            let Cluster { config, directory, .. } = &*self.cluster;
-            let written = self.cluster.state().write_node_config(config, directory, id);
+            let (config, directory) = (self.cluster.config(), &self.cluster.directory);
+            let written = self.cluster.state().write_node_config(&config, directory, id);
             written.map_err(Refusal::passed)?;
         } else {
             self.start_joining_node(id, deadline, &progress).await?;
@@ -268,7 +268,7 @@ impl Membership {
 
         let reserved = self.cluster.state_mut().reserve(&self.cluster.directory, above);
         let id = reserved.map_err(Refusal::passed)?;
-        let node = SupervisedNode::of(&self.cluster.state().nodes[&id], &self.cluster.config);
+        let node = SupervisedNode::of(&self.cluster.state().nodes[&id], &self.cluster.config());
         self.nodes.table.borrow_mut().insert(id, node);
         self.cluster.record_event(Some(id), ClusterEvent::MemberJoining);
         // From here on the id is taken, even if the next steps fail.
@@ -355,7 +355,7 @@ impl Membership {
         let voters = rest.len();
         let is_down = |id: &NodeId| self.nodes.state_of(*id) != Some(State::Running);
         let down: Vec<NodeId> = rest.into_iter().filter(is_down).collect();
-        if self.cluster.config.fault_model().is_quorum(voters - down.len(), voters) {
+        if self.cluster.config().fault_model().is_quorum(voters - down.len(), voters) {
             return Err(Refusal::RestCutOff { node: id, voters }.into());
         }
         Err(Refusal::RestDown { node: id, voters, down }.into())

@@ -174,7 +174,7 @@ impl NamedClients {
             faults: state.clients.active().cloned().collect(),
             token: self.token.borrow().clone(),
             tls: self.tls.settings.get(),
-            access: self.cluster.config.clients.clone(),
+            access: self.cluster.config().clients.clone(),
             recording: state.clients.recording,
         })
     }

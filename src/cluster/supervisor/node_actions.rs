@@ -25,7 +25,7 @@ impl Nodes {
     pub fn request(&self, id: NodeId, action: Action) -> Result<(), Refusal> {
         self.state_of(id).ok_or_else(|| self.cluster.no_such_node(id))?;
         self.cluster.check_up()?;
-        let grace = self.cluster.config.supervisor.stop_grace();
+        let grace = self.cluster.config().supervisor.stop_grace();
         self.try_transition(id, |node, now| node.act(now, action, grace))
             .map_err(|error| Refusal::Action { node: id, error })?;
         if action == Action::Resume {
@@ -39,7 +39,7 @@ impl Nodes {
     pub async fn act(&self, id: NodeId, action: Action) -> Result<(), Refusal> {
         let identity = || self.process(id).map(|process| process.identity.clone());
         let before = identity();
-        let grace = self.cluster.config.supervisor.stop_grace();
+        let grace = self.cluster.config().supervisor.stop_grace();
         self.request(id, action)?;
         let is = |state| self.state_of(id) == Some(state);
         let is_settled = || !(is(State::Starting) || is(State::Stopping) || is(State::BackingOff));

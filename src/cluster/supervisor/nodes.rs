@@ -87,8 +87,9 @@ pub struct Nodes {
 impl Nodes {
     /// Creates a table without running nodes. `starts` gets the starts that lifecycles decide on.
     pub fn new(cluster: Rc<Cluster>, starts: UnboundedSender<Start>) -> Nodes {
-        let node =
-            |(id, record): (NodeId, &NodeRecord)| (id, SupervisedNode::of(record, &cluster.config));
+        let node = |(id, record): (NodeId, &NodeRecord)| {
+            (id, SupervisedNode::of(record, &cluster.config()))
+        };
         let table = RefCell::new(cluster.state().live().map(node).collect());
         let (changes, last_change) = Default::default();
         Nodes { cluster, table, changes, last_change, starts, origin: TokioInstant::now() }

@@ -83,7 +83,8 @@ impl ProcessFaults {
             // A node that has just started has no report yet.
             let voters = self.nodes.reports().map(|report| report.voters.len()).max();
             let voters = voters.unwrap_or(self.nodes.ids().len());
-            if corruption.loses_end() && !self.cluster.config.fault_model().repairs_lost_end(voters)
+            if corruption.loses_end()
+                && !self.cluster.config().fault_model().repairs_lost_end(voters)
             {
                 return Err(Refusal::TooFewToRepair);
             }
@@ -139,7 +140,7 @@ impl ProcessFaults {
             }
         }
         let is_gone = |id: &NodeId| self.nodes.state_of(*id) != Some(State::Stopping);
-        let timeout = self.cluster.config.supervisor.stop_grace() + KILL_TIMEOUT;
+        let timeout = self.cluster.config().supervisor.stop_grace() + KILL_TIMEOUT;
         // SIGKILL cannot be undone, so the fault is active even if a process still exists.
         self.cluster.updates.wait_until(timeout, || fault.nodes.iter().all(is_gone)).await;
         match effects.corruption {
@@ -219,7 +220,7 @@ impl ProcessFaults {
         let done = || {
             started.iter().all(is_settled) && !self.cluster.state().chaos.guards.iter().any(is_left)
         };
-        let timeout = self.cluster.config.supervisor.stop_grace() + START_TIMEOUT;
+        let timeout = self.cluster.config().supervisor.stop_grace() + START_TIMEOUT;
         self.cluster.updates.wait_until(timeout, done).await;
     }
 

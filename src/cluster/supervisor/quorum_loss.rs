@@ -23,7 +23,7 @@ impl Availability {
     pub fn of(leadership: &Leadership) -> Availability {
         let without_faults = Availability {
             view: leadership.view(),
-            model: leadership.cluster.config.fault_model(),
+            model: leadership.cluster.config().fault_model(),
             working: leadership.nodes.in_state(State::Running),
             cut: BTreeSet::new(),
         };

@@ -24,6 +24,7 @@
 //!
 //! The cluster also goes down if its [directory is gone](crate::directory_watch).
 
+use std::cell::RefCell;
 use std::io;
 use std::rc::Rc;
 use std::time::Duration;
@@ -50,7 +51,7 @@ use kvraft_config::{
 };
 use kvraft_console::{Console, Token};
 use kvraft_observe::origin_policy::OriginPolicy;
-use kvraft_observe::{HttpAccess, HttpServer, MetricsToken, Registry, TlsMetrics};
+use kvraft_observe::{HttpAccess, HttpError, HttpServer, MetricsToken, Registry, TlsMetrics};
 use kvraft_process::port_holder::is_taken;
 use kvraft_process::port_reservation::PortClaims;
 use kvraft_process::program::Program;
@@ -122,22 +123,25 @@ pub async fn run(options: Options) -> Result<SupervisorExit, SupervisorError> {
     for event in startup_events {
         cluster.record_event(None, event);
     }
-    let configured = tls.configure_tls(cluster.config.tls);
+    let configured = tls.configure_tls(cluster.config().tls);
     configured.map_err(io::Error::other).map_err(failed("serve TLS"))?;
     let tls_metrics = TlsMetrics::new(&registry, vec![("http", tls.acceptor.clone())])?;
-    let metrics_token = MetricsToken::read(&cluster.config.clients).map_err(io::Error::other);
+    let metrics_token = MetricsToken::read(&cluster.config().clients).map_err(io::Error::other);
     let metrics_token = metrics_token.map_err(failed("serve metrics"))?;
     let token = Token::read_or_make(&directory.console_token())?;
     let listener = listen(&directory.supervisor_address())?;
     let console = Rc::new(Console::new(supervisor.clone(), token));
-    let http = HttpServer::start_with(
+    if !http.ip().is_loopback() {
+        return Err(HttpError::NotLoopback(http).into());
+    }
+    let (http, access) = HttpServer::start_changeable(
         http,
         kvraft_console::http_limits(),
         registry,
         Rc::new(SupervisorProbe(supervisor.clone(), tls_metrics)),
         Some(console.clone()),
         HttpAccess {
-            policy: OriginPolicy::new(&cluster.config.clients),
+            policy: OriginPolicy::new(&cluster.config().clients),
             acceptor: tls.acceptor.clone(),
             routes_need_certificate: false,
             metrics_token,
@@ -162,6 +166,7 @@ pub async fn run(options: Options) -> Result<SupervisorExit, SupervisorError> {
     bring_up(&launcher, found);
     let mut tasks = tokio::task::JoinSet::new();
     tasks.spawn_local(launcher.run_starts(requested_starts));
+    tasks.spawn_local(follow_settings(supervisor.clone(), access));
     tasks.spawn_local(poller.poll_nodes());
     tasks.spawn_local(console.renew_token(directory.console_token()));
     tasks.spawn_local(tls.clone().renew_certificates());
@@ -224,6 +229,31 @@ pub async fn run(options: Options) -> Result<SupervisorExit, SupervisorError> {
         in_use::clear(directory.path());
     }
     Ok(ended)
+}
+
+/// Passes each edit of the settings to the parts that keep a copy. Runs forever.
+async fn follow_settings(supervisor: Rc<Supervisor>, access: Rc<RefCell<HttpAccess>>) {
+    let cluster = &supervisor.cluster;
+    let mut updates = cluster.updates.subscribe();
+    let mut old = cluster.config();
+    while updates.changed().await.is_ok() {
+        let new = cluster.config();
+        if new.supervisor != old.supervisor {
+            for node in supervisor.nodes.table.borrow_mut().values_mut() {
+                node.lifecycle.set_policy(new.supervisor.clone());
+            }
+        }
+        if new.clients != old.clients
+            && let Ok(token) = MetricsToken::read(&new.clients)
+        {
+            access.borrow_mut().policy = OriginPolicy::new(&new.clients);
+            access.borrow_mut().metrics_token = token;
+            // A new version of its settings restarts Prometheus, which then sends the token.
+            cluster.state_mut().ops.iter_mut().for_each(|ops| ops.version += 1);
+            cluster.mark_dirty();
+        }
+        old = new;
+    }
 }
 
 /// Handles a signal: ends the cluster in the foreground, and only this process in the background.

@@ -11,7 +11,7 @@ use kvraft_types::NodeId;
 
 /// Returns a warning if `fault` takes an election beyond the limit of the timeouts.
 pub(crate) fn check(leadership: &Leadership, fault: &Fault) -> Option<Danger> {
-    let model = leadership.cluster.config.fault_model();
+    let model = leadership.cluster.config().fault_model();
     // The timeouts of a Byzantine cluster have no limit.
     if !model.capabilities().stable_leader {
         return None;
@@ -31,7 +31,7 @@ pub(crate) fn check(leadership: &Leadership, fault: &Fault) -> Option<Danger> {
 /// Returns the longest latency of an election that the nodes can wait for.
 fn latency_limit(leadership: &Leadership) -> Duration {
     let adaptive = leadership.nodes.election_timeouts().into_iter().map(|it| it.max_latency_millis);
-    let fixed = leadership.cluster.config.node_settings(NodeId(0)).election_timeout_max_millis;
+    let fixed = leadership.cluster.config().node_settings(NodeId(0)).election_timeout_max_millis;
     Duration::from_millis(adaptive.max().unwrap_or(fixed))
 }
 

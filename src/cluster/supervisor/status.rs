@@ -22,6 +22,7 @@ use kvraft_types::NodeId;
 impl Supervisor {
     /// Returns the status and the health of the cluster.
     pub fn report(&self) -> ClusterReport {
+        self.cluster.reload_config();
         let status = self.status_before_judgement();
         let table = self.nodes.table.borrow();
         let reporting = table.iter().filter(|(_, node)| node.report.is_some());
@@ -46,11 +47,11 @@ impl Supervisor {
             BTreeSet::from_iter(visible.chain(state.clients.active().map(|it| it.id))).len();
         let table = self.nodes.table.borrow();
         ClusterStatus {
-            name: self.cluster.config.name.to_string(),
-            cluster: self.cluster.config.id,
+            name: self.cluster.config().name.to_string(),
+            cluster: self.cluster.config().id,
             directory: self.cluster.directory.path().to_owned(),
-            transport: self.cluster.config.transport,
-            durability: self.cluster.config.durability,
+            transport: self.cluster.config().transport,
+            durability: self.cluster.config().durability,
             supervisor_pid: std::process::id(),
             http_address: state.http,
             leader: self.leadership.leader.get(),
@@ -61,7 +62,7 @@ impl Supervisor {
             nodes: table.iter().filter_map(|(id, node)| self.node_state(*id, node)).collect(),
             retired: retired(&state),
             faults: faults.try_into().unwrap_or(u32::MAX),
-            slow: self.cluster.config.timings.slow,
+            slow: self.cluster.config().timings.slow,
             build: VERSION.to_owned(),
         }
     }
@@ -131,8 +132,8 @@ impl ProbeSource for SupervisorProbe {
 }
 
 impl kvraft_console::Backend for Supervisor {
-    fn config(&self) -> &ClusterConfig {
-        &self.cluster.config
+    fn config(&self) -> Rc<ClusterConfig> {
+        self.cluster.config()
     }
 
     fn report(&self) -> ClusterReport {

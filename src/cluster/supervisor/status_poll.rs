@@ -78,7 +78,7 @@ impl Poller {
     async fn poll_node(self: Rc<Self>, id: NodeId) {
         let mut changes = self.nodes.changes.subscribe();
         let mut connection: Option<(Identity, NodeClient)> = None;
-        let interval = if self.cluster.config.timings.slow.is_real_time() {
+        let interval = if self.cluster.config().timings.slow.is_real_time() {
             POLL_INTERVAL
         } else {
             SLOW_MOTION_POLL_INTERVAL
@@ -187,7 +187,7 @@ impl Poller {
 
     fn handle_poll_failure(self: &Rc<Self>, id: NodeId, paused: bool) {
         let threshold =
-            Duration::from_millis(self.cluster.config.supervisor.unresponsive_after_millis);
+            Duration::from_millis(self.cluster.config().supervisor.unresponsive_after_millis);
 
         if paused {
             self.nodes.transition(id, |node, _| node.seen_paused());

@@ -1,7 +1,7 @@
 //! TLS of a running cluster: its mode, the supervisor's own port, and the renewal of certificates.
 //!
-//! Unlike the other settings, `[tls]` is read again before each start of a node. A rolling restart
-//! therefore moves the cluster to the next mode.
+//! The mode changes only when a node starts, and only by one step. A rolling restart therefore
+//! moves the cluster to the next mode.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -32,7 +32,7 @@ pub struct ClusterTls {
 impl ClusterTls {
     /// Returns the cluster's settings with the current `[tls]`.
     pub fn current_config(&self) -> ClusterConfig {
-        ClusterConfig { tls: self.settings.get(), ..self.cluster.config.clone() }
+        ClusterConfig { tls: self.settings.get(), ..self.cluster.config().as_ref().clone() }
     }
 
     /// Applies `settings` to the supervisor's own port.
@@ -99,7 +99,8 @@ impl ClusterTls {
             return;
         }
         self.restore_directory();
-        let (directory, config) = (self.cluster.directory.clone(), self.cluster.config.clone());
+        let (directory, config) =
+            (self.cluster.directory.clone(), self.cluster.config().as_ref().clone());
         let state = self.cluster.state().clone();
         let provide = move || certificate_set::provide(&directory, &config, Some(&state));
         if let Ok(Err(error)) = tokio::task::spawn_blocking(provide).await {

@@ -147,6 +147,11 @@ pub struct AccessControl {
     pub counters: AccessCounters,
 }
 
+/// Fails if nodes could not sign tokens with the key in this file.
+pub fn check_jwt_key(path: &std::path::Path) -> Result<(), TlsError> {
+    jwt::JwtKey::read(path).map(drop)
+}
+
 impl AccessControl {
     /// Creates the access control of a node. Fails if its key for JWTs cannot be used.
     pub fn new(config: &NodeConfig, audit: Arc<dyn AuditSink>) -> Result<AccessControl, TlsError> {

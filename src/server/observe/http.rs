@@ -186,17 +186,27 @@ impl HttpServer {
         routes: Option<Rc<dyn ExtraRoutes>>,
         access: HttpAccess,
     ) -> Result<HttpServer, HttpError> {
+        Ok(HttpServer::start_changeable(address, limits, registry, probe, routes, access)?.0)
+    }
+
+    /// Also returns the rules for access, which the caller may change while the server runs.
+    #[doc(hidden)]
+    pub fn start_changeable(
+        address: SocketAddr,
+        limits: HttpLimits,
+        registry: Rc<Registry>,
+        probe: Rc<dyn ProbeSource>,
+        routes: Option<Rc<dyn ExtraRoutes>>,
+        access: HttpAccess,
+    ) -> Result<(HttpServer, Rc<RefCell<HttpAccess>>), HttpError> {
         let failed = |source| HttpError::Listen { address, source };
         let listener = listen(address).map_err(failed)?;
         let address = listener.local_addr().map_err(failed)?;
         let (stop, stopped) = oneshot::channel();
-        let task = tokio::task::spawn_local(serve(
-            listener,
-            limits,
-            Rc::new(Handlers { registry, probe, routes, access }),
-            stopped,
-        ));
-        Ok(HttpServer { address, stop: Some(stop), task })
+        let access = Rc::new(RefCell::new(access));
+        let handlers = Rc::new(Handlers { registry, probe, routes, access: access.clone() });
+        let task = tokio::task::spawn_local(serve(listener, limits, handlers, stopped));
+        Ok((HttpServer { address, stop: Some(stop), task }, access))
     }
 
     /// Address that the server listens on.
@@ -295,7 +305,8 @@ async fn handle_connection(
     handlers: Rc<Handlers>,
     permits: Arc<Semaphore>,
 ) {
-    match handlers.access.acceptor.accept(stream).await {
+    let acceptor = handlers.access.borrow().acceptor.clone();
+    match acceptor.accept(stream).await {
         Ok(stream) => tokio::select! {
             why = until_rejected(stream.remote()) => {
                 tracing::warn!(target: LOG_TARGET, "closed a connection: {why}");
@@ -321,7 +332,9 @@ async fn serve_request(
     let service = hyper::service::service_fn(|mut request: Request<Incoming>| {
         let (handlers, permits, held_permit, remote) = (&handlers, &permits, &held_permit, &remote);
         async move {
-            if let Some(refusal) = handlers.access.policy.refusal(request.headers(), scheme) {
+            if let Some(refusal) =
+                handlers.access.borrow().policy.refusal(request.headers(), scheme)
+            {
                 return Ok(refusal.map(boxed_body));
             }
             let routes = handlers.routes.as_ref().filter(|routes| routes.has(request.uri().path()));
@@ -329,7 +342,7 @@ async fn serve_request(
                 return Ok::<_, Infallible>(handlers.respond(&request).map(boxed_body));
             };
             let is_private = !routes.is_public(request.uri().path());
-            if is_anonymous && is_private && handlers.access.routes_need_certificate {
+            if is_anonymous && is_private && handlers.access.borrow().routes_need_certificate {
                 let why = "this path requires a client certificate\n";
                 return Ok(reply(StatusCode::FORBIDDEN, TEXT, why).map(boxed_body));
             }
@@ -387,7 +400,7 @@ struct Handlers {
     registry: Rc<Registry>,
     probe: Rc<dyn ProbeSource>,
     routes: Option<Rc<dyn ExtraRoutes>>,
-    access: HttpAccess,
+    access: Rc<RefCell<HttpAccess>>,
 }
 
 impl Handlers {
@@ -406,7 +419,7 @@ impl Handlers {
             refusal.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
             return refusal;
         }
-        self.access.metrics_token.refusal(request).unwrap_or_else(|| answer(self))
+        self.access.borrow().metrics_token.refusal(request).unwrap_or_else(|| answer(self))
     }
 
     fn metrics(&self) -> Response<Full<Bytes>> {

@@ -1,16 +1,33 @@
-//! Record of the settings that a supervisor has read at its start.
+//! Records of the settings that are in effect, and the edits that are still pending.
 //!
-//! It starts every node with those, so a restart of a node does not apply an edit of
-//! `cluster.toml`. Commands compare the file with this record, and name such edits.
+//! The supervisor records what it has read from `cluster.toml`, and what it has given each node at
+//! its start. Commands compare the files with these records.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use serde_json::Value;
 
-use crate::{ClusterConfig, ClusterDirectory, json_file};
+use crate::requests::RequestSettings;
+use crate::settings::{self, Change, Setting};
+use crate::{ClusterConfig, ClusterDirectory, ConfigError, json_file};
+use kvraft_types::NodeId;
 
 const FILE: &str = "applied.json";
+const NODES_FILE: &str = "applied-nodes.json";
+
+/// Values by their keys.
+type Values = BTreeMap<String, Value>;
+
+/// Setting whose value in the file is not in effect everywhere.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Pending {
+    pub key: String,
+    /// Null if the setting is not set.
+    pub in_effect: Value,
+    /// The step that applies it.
+    pub change: Change,
+}
 
 pub fn record(directory: &ClusterDirectory, config: &ClusterConfig) -> io::Result<()> {
     let path = directory.path().join(FILE);
@@ -18,22 +35,91 @@ pub fn record(directory: &ClusterDirectory, config: &ClusterConfig) -> io::Resul
     json_file::write(&path, config).inspect_err(|_| drop(std::fs::remove_file(&path)))
 }
 
-/// Returns the names of the settings in which `edited` differs from the record, if there is one.
-pub fn edits(directory: &ClusterDirectory, edited: &ClusterConfig) -> Vec<String> {
-    let applied = json_file::read::<Option<ClusterConfig>>(&directory.path().join(FILE));
-    let Ok(Some(applied)) = applied else { return Vec::new() };
-    // The supervisor reads `[tls]` again whenever it starts a node.
-    let applied = ClusterConfig { tls: edited.tls, ..applied };
-    let value = |config| serde_json::to_value(config).unwrap_or_default();
-    differences(&[], &value(&applied), &value(edited))
+/// Records the settings with which `node` starts.
+pub fn record_start(
+    directory: &ClusterDirectory,
+    node: NodeId,
+    config: &ClusterConfig,
+    requests: RequestSettings,
+) -> io::Result<()> {
+    let mut nodes = read_nodes(directory);
+    let values = values_of_node(node, config, requests);
+    if nodes.insert(node.0, values.clone()) == Some(values) {
+        return Ok(());
+    }
+    json_file::write(&directory.path().join(NODES_FILE), &nodes)
 }
 
-fn differences(path: &[&str], old: &Value, new: &Value) -> Vec<String> {
-    let tables = [old, new].into_iter().filter_map(Value::as_object);
-    let keys: BTreeSet<&str> = tables.flat_map(|table| table.keys().map(String::as_str)).collect();
-    if keys.is_empty() && old != new {
-        return vec![path.join(".")];
+fn read_nodes(directory: &ClusterDirectory) -> BTreeMap<u64, Values> {
+    json_file::read(&directory.path().join(NODES_FILE)).unwrap_or_default()
+}
+
+/// Returns the part of `edited` that a cluster which runs with `current` can take over.
+pub fn usable_part(current: &ClusterConfig, edited: ClusterConfig) -> ClusterConfig {
+    let ClusterConfig { name, id, nodes, consensus, transport, .. } = current.clone();
+    let mut usable = ClusterConfig { name, id, nodes, consensus, transport, ..edited };
+    // A leader's lease is safe only if all nodes agree on it, and on the shortest election timeout.
+    let lease = |config: &ClusterConfig| {
+        let shortest = config.node_settings(NodeId(0)).election_timeout_min_millis;
+        config.timings.lease_clock_error_millis.map(|error| (error, shortest))
+    };
+    if lease(&usable) != lease(current) {
+        usable.timings = current.timings.clone();
+        usable.node = current.node.clone();
     }
-    let below = |key| differences(&[path, &[key]].concat(), &old[key], &new[key]);
-    keys.into_iter().flat_map(below).collect()
+    usable
+}
+
+/// Returns the settings that the supervisor or one of the `running` nodes does not have yet.
+pub fn pending(
+    directory: &ClusterDirectory,
+    running: &[NodeId],
+) -> Result<Vec<Pending>, ConfigError> {
+    let edited = ClusterConfig::read(&directory.cluster_toml())?;
+    let requests = RequestSettings::of_cluster(directory.path())?;
+    let applied = json_file::read::<Option<ClusterConfig>>(&directory.path().join(FILE));
+    let Ok(Some(applied)) = applied else { return Ok(Vec::new()) };
+    // Every supervisor reads `[tls]` again when it starts a node. A released one reads no more.
+    let applied = ClusterConfig { tls: edited.tls, ..applied };
+    let mut all = BTreeMap::new();
+    let mut compare = |old: &Values, new: &Values, change| {
+        for key in BTreeSet::from_iter(old.keys().chain(new.keys())) {
+            if old.get(key) != new.get(key) {
+                let in_effect = old.get(key).cloned().unwrap_or_default();
+                all.entry(key.clone()).or_insert(Pending { key: key.clone(), in_effect, change });
+            }
+        }
+    };
+    let any = |_: &str, _: &Setting| true;
+    compare(&values(&applied, requests, any), &values(&edited, requests, any), Change::DownAndUp);
+    for (node, started) in read_nodes(directory) {
+        if running.contains(&NodeId(node)) {
+            compare(
+                &started,
+                &values_of_node(NodeId(node), &edited, requests),
+                Change::RestartNodes,
+            );
+        }
+    }
+    if let Some(tls) = all.get_mut("tls.mode") {
+        tls.change = Change::SwitchTls;
+    }
+    Ok(all.into_values().collect())
+}
+
+fn values(
+    config: &ClusterConfig,
+    requests: RequestSettings,
+    is_wanted: impl Fn(&str, &Setting) -> bool,
+) -> Values {
+    let mut all = settings::current(config, requests);
+    all.retain(|current| is_wanted(&current.key, current.setting));
+    all.into_iter().map(|current| (current.key, current.value)).collect()
+}
+
+fn values_of_node(node: NodeId, config: &ClusterConfig, requests: RequestSettings) -> Values {
+    let own = format!("node.{node}.");
+    values(config, requests, |key, setting| {
+        setting.change != Change::AtOnce && (key.starts_with(&own) || !key.starts_with("node."))
+    })
 }

@@ -1,10 +1,9 @@
 //! `cluster.toml`: the settings of a cluster.
 //!
 //! The file is written once, when the cluster is created. After that it belongs to the user, who
-//! may edit timings, durability and the supervisor's settings while the cluster is down, for all
-//! nodes or for a single one (`[node.3]`). The cluster's identity and its initial number of members
-//! must not change, because the log contains them too. The supervisor compares them and refuses to
-//! start if they differ.
+//! may edit timings, durability and the supervisor's settings, for all nodes or for a single one
+//! (`[node.3]`). The cluster's identity and its initial number of members must not change, because
+//! the log contains them too. The supervisor compares them and refuses to start if they differ.
 
 use std::collections::BTreeMap;
 use std::path::Path;

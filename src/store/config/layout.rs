@@ -5,6 +5,7 @@
 //! └── <name>/                    locked by the supervisor
 //!     ├── cluster.toml           settings of the cluster
 //!     ├── applied.json           those settings as the supervisor has read them
+//!     ├── applied-nodes.json     the settings with which each node was started
 //!     ├── in-use                 present until the cluster is taken down
 //!     ├── members.toml           initial members
 //!     ├── public-keys.toml       with `bft`: the nodes' public keys

@@ -111,16 +111,24 @@ impl Retention {
     }
 }
 
+/// Writes a time in its largest whole unit, which every release can parse.
+fn write_time(f: &mut fmt::Formatter<'_>, time: Duration) -> fmt::Result {
+    let millis = time.as_millis().max(1);
+    let units = [(3_600_000, "h"), (60_000, "m"), (1_000, "s")];
+    let (unit, name) = units.into_iter().find(|(unit, _)| millis % unit == 0).unwrap_or((1, "ms"));
+    write!(f, "{}{name}", millis / unit)
+}
+
 impl fmt::Display for Retention {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Retention::All => write!(f, "all"),
             Retention::Revisions(revisions) => write!(f, "{revisions}"),
-            Retention::Time(time) => write!(f, "{}ms", time.as_millis().max(1)),
-            Retention::RevisionsAndTime(revisions, time) => match time.as_millis() {
-                millis if millis % 60_000 == 0 => write!(f, "{revisions}+{}m", millis / 60_000),
-                millis => write!(f, "{revisions}+{millis}ms"),
-            },
+            Retention::Time(time) => write_time(f, *time),
+            Retention::RevisionsAndTime(revisions, time) => {
+                write!(f, "{revisions}+")?;
+                write_time(f, *time)
+            }
         }
     }
 }
@@ -154,8 +162,8 @@ mod tests {
         for (text, retention) in [
             ("all", Retention::All),
             ("10000", Retention::Revisions(10_000)),
-            ("1000ms", Retention::Time(Duration::from_secs(1))),
-            ("300000ms", Retention::Time(Duration::from_secs(300))),
+            ("1s", Retention::Time(Duration::from_secs(1))),
+            ("5m", Retention::Time(Duration::from_secs(300))),
             ("10000+5m", Retention::default()),
             ("7+1500ms", Retention::RevisionsAndTime(7, Duration::from_millis(1500))),
         ] {

@@ -29,6 +29,7 @@ mod replay;
 mod runbooks;
 mod scenario;
 mod scenario_lint;
+mod settings;
 mod sim;
 mod small_terminal;
 mod snapshot_damage;

@@ -9,7 +9,7 @@ use super::decryption::Decryption;
 use super::with_progress;
 use crate::cluster::engine_options::EngineOptions;
 use crate::cluster::host_data::{HostData, Replacement};
-use crate::cluster::settings::new_config;
+use crate::cluster::settings::{for_up, new_config};
 use crate::cluster::standalone::service::BUMP;
 use crate::common::interrupt::Interrupt;
 use crate::common::job::{Job, Needs};
@@ -39,7 +39,9 @@ use kvraft_supervisor::launch::{self, StartOptions};
 /// may exist if it is empty, such as a mounted volume. The whole file is verified before anything
 /// is created.
 ///
-/// A snapshot of etcd keeps its revisions, history, leases, users and roles.
+/// A backup has no settings, ports or number of nodes. Choose them with --set and -n.
+///
+/// An etcd snapshot keeps its revisions, history, leases, users and roles.
 ///
 /// --engine etcd rehearses etcd's own restore: it gives the unchanged file to etcdutl (before 3.5:
 /// etcdctl), and prints each command. So the file's alarms and size are restored too. From a
@@ -54,6 +56,7 @@ use kvraft_supervisor::launch::{self, StartOptions};
 Examples:
   kvctl snapshot restore backup.snap --name new
   kvctl snapshot restore backup.snap --name new -n 3 --no-start
+  kvctl snapshot restore backup.snap --name new --set protected=true
   kvctl snapshot restore backup.snap --name new --bump-revision 1000000000 --mark-compacted
   kvctl snapshot restore etcd.db --name new --quota 8GiB
   kvctl snapshot restore etcd.db --name new --engine etcd
@@ -87,6 +90,10 @@ pub struct Restore {
     /// Stored size at which the new cluster refuses writes, or off [default: 2GiB]
     #[arg(long, value_name = "SIZE")]
     pub quota: Option<Quota>,
+    /// Setting for the new cluster, such as `protected=true`; `kvctl config` lists them all; can be
+    /// repeated
+    #[arg(long = "set", value_name = "KEY=VALUE", conflicts_with = "data")]
+    settings: Vec<String>,
     /// Create the cluster without starting it; `cluster up` starts it
     #[arg(long)]
     pub no_start: bool,
@@ -159,7 +166,9 @@ async fn run(global: &Global, command: Restore) -> CommandResult {
         return restore_host(global, &command, path, host).await;
     }
     let (config, settings) = configure(global, &command).await?;
-    let restore = global.cluster().restore(command.request());
+    let restore = global
+        .cluster()
+        .restore(RestoreRequest { quota: config.storage.quota, ..command.request() });
     let verified = restore.verify(config.clone(), settings).await?;
     let mut interrupt = Interrupt::new()?;
     let Restored { summary, mut commands } = verified.create(interrupt.wait()).await?;
@@ -195,6 +204,10 @@ async fn run(global: &Global, command: Restore) -> CommandResult {
                 "{how} the cluster `{name}` of {} from {facts}",
                 output::nodes(config.nodes)
             ))?;
+            output::note(
+                "a backup has no settings, ports or number of nodes: this cluster has the \
+                 defaults, except for your options such as -n and --set",
+            );
         }
     }
     Ok(0)
@@ -210,10 +223,11 @@ async fn configure(
         })?;
     }
     let mut config = new_config(global, command.nodes)?;
-    let settings = command.engine.resolve(&mut config, &[]).await?;
     (config.transport, config.durability) = (command.transport, command.durability);
     config.tls.mode = if command.tls { TlsMode::Require } else { TlsMode::Off };
     config.storage.quota = command.quota.unwrap_or_default();
+    config = for_up(config, command.engine.engine(), &command.settings)?;
+    let settings = command.engine.resolve(&mut config, &command.settings).await?;
     check_config(settings.engine(), &config)?;
     Ok((config, settings))
 }

@@ -14,6 +14,8 @@ pub enum EngineError {
     InvalidSettings(String),
     #[error(transparent)]
     Config(Unsupported),
+    #[error("{0}")]
+    File(kvraft_net::tls::TlsError),
     #[error("this cluster exists with the engine {0}")]
     OtherEngine(&'static str),
     #[error("this cluster exists with another etcd or other flags")]

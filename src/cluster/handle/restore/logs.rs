@@ -22,7 +22,7 @@ pub enum Target {
 
 pub async fn seed(restore: &Restore<'_>, config: &mut ClusterConfig) -> Result<Seed, HandleError> {
     let Contents { summary, machine } = load(restore, Target::Cluster).await?;
-    if summary.etcd.is_some() {
+    if summary.etcd.is_some() && config.storage.history.is_default() {
         config.storage.history = Retention::All;
     }
     let term = last_term(&summary);

@@ -47,7 +47,8 @@ impl Membership {
             .filter_map(|id| self.nodes.report(*id))
             .filter(|it| it.term == view.term && it.leader == Some(view.node))
             .count();
-        let is_followed = self.cluster.config.fault_model().is_quorum(followers, view.voters.len());
+        let is_followed =
+            self.cluster.config().fault_model().is_quorum(followers, view.voters.len());
         let deadline = TokioInstant::now() + self.leadership.timeout();
         if !is_followed
             || !view.outgoing.is_empty()
@@ -66,7 +67,7 @@ impl Membership {
 
     /// Stops the process of a removed node and removes the node from the state.
     pub(super) async fn retire(self: &Rc<Self>, id: NodeId) -> Result<(), GoalError> {
-        let grace = self.cluster.config.supervisor.stop_grace();
+        let grace = self.cluster.config().supervisor.stop_grace();
         for stopped in self.nodes.stop_all(&[id], grace).await {
             if self.nodes.process(id).is_some() {
                 return Err(GoalError::Unfinished(format!("node {id} is {}", stopped.how)));

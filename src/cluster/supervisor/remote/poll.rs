@@ -62,7 +62,7 @@ impl RemotePoller {
 
     pub async fn poll_place(self: &Rc<Self>, place: &Rc<Place>) {
         let mut answer = place.ask().await;
-        if answer.take_if(|it| it.report.cluster != self.cluster.config.id).is_some() {
+        if answer.take_if(|it| it.report.cluster != self.cluster.config().id).is_some() {
             place.set_problem("it belongs to another cluster".to_owned());
         }
         answer.iter().for_each(|answer| self.update_members(answer));
@@ -117,7 +117,7 @@ impl RemotePoller {
             restarts: 0,
             last_exit: None,
         };
-        let mut node = SupervisedNode::of(&record, &self.cluster.config);
+        let mut node = SupervisedNode::of(&record, &self.cluster.config());
         // A member counts as unresponsive until it has answered. Neither step is an event.
         drop((node.lifecycle.adopted(false), node.lifecycle.silent(Duration::ZERO)));
         let mut state = self.cluster.state_mut();

@@ -4,7 +4,7 @@ use super::{Change, Setting};
 
 impl Setting {
     const fn new(key: &'static str, meaning: &'static str) -> Setting {
-        Setting { key, meaning, change: Change::DownAndUp, example: None }
+        Setting { key, meaning, change: Change::RestartNodes, example: None }
     }
 
     const fn changed_by(self, change: Change) -> Setting {
@@ -26,29 +26,37 @@ pub static SETTINGS: &[Setting] = &[
     .changed_by(Change::Never),
     Setting::new("nodes", "Initial number of nodes. The log holds the current membership.")
         .changed_by(Change::Never),
-    Setting::new("consensus", "Consensus algorithm: raft, or bft, which tolerates nodes that lie.")
-        .changed_by(Change::Never),
+    Setting::new(
+        "consensus",
+        "Consensus algorithm: `raft`, or `bft`, which tolerates nodes that lie.",
+    )
+    .changed_by(Change::Never),
     Setting::new(
         "transport",
-        "unix uses sockets in the cluster's directory, and tcp ports on 127.0.0.1.",
+        "`unix`: sockets in the cluster's directory. `tcp`: ports on 127.0.0.1.",
     )
     .changed_by(Change::Never),
     Setting::new(
         "durability",
-        "fsync acknowledges a write once it is on a majority of disks. With fsync-drop-unsynced, \
-         killing a node also loses what was not synced, as a power cut would. none never syncs, \
-         and is for comparison only.",
+        "`fsync` acknowledges a write once it is on a majority of disks. With \
+         `fsync-drop-unsynced`, killing a node also loses what was not synced, as a power cut \
+         would. `none` never syncs, and is for comparison only.",
     ),
     Setting::new(
         "protected",
         "If true, a command that would break the quorum needs --yes. Set it if other people use \
          the cluster.",
-    ),
+    )
+    .changed_by(Change::AtOnce),
     Setting::new(
         "record",
         "If true, each node records the latest inputs of its core, for `kvctl replay`.",
     ),
-    Setting::new("log_format", "Format of the logs: text, or json with one object per line."),
+    Setting::new(
+        "log_format",
+        "Format of the logs: `text`, or `json` with one object per line. The supervisor's own log \
+         changes at its next start.",
+    ),
     Setting::new("timings.slow", "Slow motion: multiplies the other timings, by 1 to 50."),
     Setting::new(
         "timings.election_timeout_min_millis",
@@ -66,7 +74,8 @@ pub static SETTINGS: &[Setting] = &[
          stale. A lease lasts for the minimum timeout minus this value, and a starting node \
          waits one timeout before it votes.",
     )
-    .optional("10"),
+    .optional("10")
+    .changed_by(Change::DownAndUp),
     Setting::new("storage.segment_bytes", "Size of one file of the log; at least 4 MiB."),
     Setting::new(
         "storage.snapshot_log_bytes",
@@ -144,41 +153,43 @@ pub static SETTINGS: &[Setting] = &[
     Setting::new(
         "requests.max_txn_ops",
         "Limit of the operations in each branch of a transaction, like etcd's --max-txn-ops.",
-    )
-    .changed_by(Change::RestartNodes),
+    ),
     Setting::new(
         "requests.max_request_bytes",
         "Limit of a write's size, like etcd's --max-request-bytes; at most 10 MiB.",
-    )
-    .changed_by(Change::RestartNodes),
+    ),
     Setting::new(
         "tls.mode",
-        "off or require; allow and prefer also accept plain text. `kvctl cluster tls` changes \
-         it.",
+        "`off` or `require`; `allow` and `prefer` also accept plain text. `kvctl cluster tls` \
+         changes it.",
     )
     .changed_by(Change::SwitchTls),
     Setting::new(
         "tls.client_certificates",
         "If false, any client may use the store over TLS, even without a certificate.",
-    )
-    .changed_by(Change::RestartNodes),
+    ),
     Setting::new(
         "supervisor.backoff_min_millis",
         "Delay before the second restart of a node that crashes. The first is immediate, and \
          each further delay is twice as long.",
-    ),
-    Setting::new("supervisor.backoff_max_millis", "Longest such delay."),
+    )
+    .changed_by(Change::AtOnce),
+    Setting::new("supervisor.backoff_max_millis", "Longest such delay.").changed_by(Change::AtOnce),
     Setting::new(
         "supervisor.crash_loop_deaths",
         "Number of crashes after which a node stays down until you start it.",
-    ),
-    Setting::new("supervisor.crash_loop_within_millis", "Time within which those crashes count."),
+    )
+    .changed_by(Change::AtOnce),
+    Setting::new("supervisor.crash_loop_within_millis", "Time within which those crashes count.")
+        .changed_by(Change::AtOnce),
     Setting::new(
         "supervisor.unresponsive_after_millis",
         "Time without a response after which a running node is reported, but not killed.",
-    ),
+    )
+    .changed_by(Change::AtOnce),
     Setting::new(
         "supervisor.stop_grace_millis",
         "Time between SIGTERM and SIGKILL when a node is stopped.",
-    ),
+    )
+    .changed_by(Change::AtOnce),
 ];

@@ -12,7 +12,7 @@ use toml_edit::{Array, DocumentMut, Item, Key, Table, TableLike, Value};
 use super::{SETTINGS, Setting};
 use crate::file::{edit_distance, read_text};
 use crate::requests::RequestSettings;
-use crate::{ClusterConfig, ConfigError, LockedFile, replace_file};
+use crate::{ClusterConfig, ConfigError, LockedFile, SlowMotion, replace_file};
 use kvraft_text::units::{parse_duration, parse_size};
 
 /// New value of one setting, written as `KEY=VALUE`.
@@ -117,9 +117,22 @@ impl Edit {
                 *old = value;
             }
             (Some(value), None) => _ = table.insert(name, Item::Value(value)),
-            (None, _) => _ = table.remove(name),
+            (None, _) => remove(table, name),
         }
         Ok(())
+    }
+}
+
+/// Removes a key. One below a comment becomes a comment too, because both would go together.
+fn remove(table: &mut dyn TableLike, name: &str) {
+    if let Some(mut key) = table.key_mut(name)
+        && let Some(above) = key.leaf_decor().prefix().and_then(|prefix| prefix.as_str())
+        && above.contains('#')
+    {
+        let commented = format!("{above}# ");
+        key.leaf_decor_mut().set_prefix(commented);
+    } else {
+        table.remove(name);
     }
 }
 
@@ -152,6 +165,7 @@ fn parse_value(setting: &Setting, text: &str) -> Value {
         Some("millis") => parse_duration(text).ok().map(|time| time.as_millis()),
         Some("seconds") => parse_duration(text).ok().map(|time| time.as_secs().into()),
         Some("bytes") => parse_size(text).ok().map(|size| size as u128),
+        Some("slow") => text.parse().ok().map(|SlowMotion(factor)| factor.into()),
         _ => None,
     };
     if let Some(number) = number.and_then(|it| i64::try_from(it).ok()) {

@@ -30,10 +30,12 @@ pub struct Setting {
 /// The step that a new value of a setting needs in an existing cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// The supervisor reads it at its start.
-    DownAndUp,
-    /// The supervisor reads it whenever it starts a node.
+    /// Only the supervisor uses it.
+    AtOnce,
+    /// Each node gets it at its next start.
     RestartNodes,
+    /// Nodes with different values could serve stale reads.
+    DownAndUp,
     /// The nodes must pass through the modes in between.
     SwitchTls,
     /// The log or the identity of the cluster depends on it.
@@ -74,9 +76,13 @@ impl Setting {
         self.section() == "requests"
     }
 
-    /// Returns the setting with this name. No two have the same.
+    /// Returns the setting with this name, which may lack its unit. No two have the same.
     fn named(name: &str) -> Option<&'static Setting> {
-        SETTINGS.iter().find(|setting| setting.name() == name)
+        let has_name = |setting: &&Setting| {
+            let rest = setting.name().strip_prefix(name);
+            matches!(rest, Some("" | "_millis" | "_seconds" | "_bytes"))
+        };
+        SETTINGS.iter().find(has_name)
     }
 
     fn value_in(&self, values: &Value) -> Value {
