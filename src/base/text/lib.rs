@@ -6,8 +6,8 @@
 //! forms to UTF-8 without a mark.
 //!
 //! Two kinds of input are refused, with the reason. Compressed and binary files are reported as
-//! such. Legacy code pages cannot be distinguished from each other, so they are never guessed:
-//! [`why_not_text`] reports the first invalid byte.
+//! such. Legacy code pages cannot be distinguished from each other, so this crate never guesses
+//! one: [`why_not_text`] reports the first invalid byte.
 
 pub mod diagnostic;
 pub mod limited;
@@ -49,6 +49,14 @@ impl From<NotText> for io::Error {
 enum Encoding {
     Utf8,
     Utf16 { big_endian: bool },
+    Windows1252,
+}
+
+/// Returns the character of a byte in Windows-1252, which differs from Latin-1 in 32 places.
+fn from_windows_1252(byte: u8) -> char {
+    let from_0x80 = "€\u{81}‚ƒ„…†‡ˆ‰Š‹Œ\u{8d}Ž\u{8f}\u{90}‘’“”•–—˜™š›œ\u{9d}žŸ";
+    let index = byte.checked_sub(0x80);
+    index.and_then(|index| from_0x80.chars().nth(index.into())).unwrap_or(byte.into())
 }
 
 /// Number of bytes that determine the encoding: the length of the longest signature below.
@@ -108,6 +116,12 @@ impl Decoder {
                 Ok(())
             }
             Encoding::Utf16 { big_endian } => self.decode_utf16(big_endian, is_end, text),
+            Encoding::Windows1252 => {
+                text.extend(
+                    String::from_iter(self.pending.drain(..).map(from_windows_1252)).bytes(),
+                );
+                Ok(())
+            }
         }
     }
 
@@ -183,6 +197,20 @@ impl<R> TextReader<R> {
     pub fn new(file: R) -> TextReader<R> {
         let (decoder, text) = (Decoder::default(), Vec::new());
         TextReader { file, decoder, text, read: 0, has_ended: false }
+    }
+
+    pub fn windows_1252(file: R) -> TextReader<R> {
+        let decoder = Decoder { encoding: Some(Encoding::Windows1252), pending: Vec::new() };
+        TextReader { decoder, ..TextReader::new(file) }
+    }
+
+    /// Returns the name of the file's encoding, once its first bytes are read.
+    pub fn encoding(&self) -> &'static str {
+        match self.decoder.encoding {
+            None | Some(Encoding::Utf8) => "UTF-8",
+            Some(Encoding::Utf16 { .. }) => "UTF-16",
+            Some(Encoding::Windows1252) => "Windows-1252",
+        }
     }
 
     /// Returns up to `room` bytes of decoded text.

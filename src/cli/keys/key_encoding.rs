@@ -11,8 +11,8 @@ use std::os::unix::ffi::OsStrExt;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
+use serde::Serialize;
 use serde::ser::{SerializeMap, Serializer};
-use serde::{Deserialize, Serialize};
 
 use crate::failure::Failure;
 use kvraft_kv::KeyValue;
@@ -180,18 +180,6 @@ impl Serialize for JsonPair<'_> {
         }
         map.end()
     }
-}
-
-/// Line of an `import` file before validation.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct RawJsonPair {
-    pub key: Option<String>,
-    pub key_b64: Option<String>,
-    pub value: Option<String>,
-    pub value_b64: Option<String>,
-    pub lease: Option<String>,
-    pub ttl_seconds: Option<u64>,
 }
 
 #[cfg(test)]

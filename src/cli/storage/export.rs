@@ -54,6 +54,10 @@ pub fn job(command: Export) -> Job {
 
 async fn run(global: &Global, command: Export) -> CommandResult {
     let cluster = connection::connect(global, &command.reach, command.freshness.node).await?;
+    let extension = command.file.as_ref().and_then(|file| file.extension());
+    if extension.is_some_and(|extension| extension == "csv" || extension == "tsv") {
+        output::warn("export writes JSON Lines, whatever the name of the file");
+    }
     let mut sink = Sink::open(command.file)?;
     let mut pages = Pages::with_prefix(command.prefix.into_bytes().into());
     let mut text = Vec::new();

@@ -6,8 +6,9 @@
 //! leader neither loses nor duplicates a record. Two lines with the same key are never in flight
 //! together: the later one waits and therefore wins, as in the file.
 //!
-//! If a line is invalid, all lines before it have been sent to the cluster and none after it. The
-//! import waits for them, so the reported number of loaded records is exact.
+//! A file is read twice, so an error in it is found before the first write. If a line from a pipe
+//! is invalid, all lines before it have been sent to the cluster and none after it. The import
+//! waits for them, so the reported number of loaded records is exact.
 
 mod ambiguity;
 mod columns;
@@ -21,13 +22,16 @@ mod leases;
 mod lines;
 mod options;
 mod record;
+mod source;
 mod table;
 
 #[cfg(test)]
 mod tests;
 
 use std::collections::HashSet;
-use std::io::{self, Read};
+use std::fs::File;
+use std::io::{self, Seek, SeekFrom};
+use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -42,27 +46,35 @@ use crate::common::interrupt::Interrupt;
 use crate::common::job::{Job, Needs};
 use crate::common::units::{parse_positive_duration, short_duration};
 use crate::failure::{CommandResult, Exit, Failure};
+use crate::keys::key_encoding::JsonPair;
 use crate::output::{self, Format, Progress};
-use ambiguity::Ambiguity;
-use input::Input;
 use kvraft_client::{ClientError, Options};
+use kvraft_kv::{Operation, PutRequest, RequestOp, Transaction};
 use kvraft_net::trace;
-use kvraft_text::NotText;
 use leases::LeaseMap;
 use options::ReadingOptions;
-use record::{ImportRecord, Item, Place};
+use record::{ImportRecord, Place};
+use serde_json::{Value, json};
+use source::Source;
 
-/// Next step for an input in which nothing is a record.
-const FORMATS: &str = "import reads CSV, TSV, JSON Lines such as {\"key\":\"k\",\"value\":\"v\"}, \
-                       a JSON object or list, and the output of `etcdctl get -w json` and \
-                       `consul kv export`; --format overrides its guess";
+/// Number of records that `--dry-run` shows.
+const PREVIEW_RECORDS: u64 = 10;
+
+/// Size up to which every cluster accepts a record.
+const SMALL_RECORD_BYTES: usize = 1 << 10;
+
+/// Upper bound of the bytes that a transaction adds to a put.
+const TRANSACTION_BYTES: usize = 16;
 
 /// Load keys from CSV, TSV or JSON, or from an export of etcdctl or Consul
 ///
-/// The contents show the format. A table has two columns, or a header with `key` and `value`. JSON
-/// is an object from key to value, a list of records or pairs, or one record in each line. A record
-/// is {"key": …, "value": …}, or has key_b64 and value_b64 in base64. If the input is ambiguous,
-/// nothing is written, and the error names the option that chooses.
+/// The contents show the format, and a note says how they were read. A table has two columns, or a
+/// header with `key` and `value`. JSON is an object from key to value, a list of records or pairs,
+/// or one record in each line. A record is {"key": …, "value": …}, or has key_b64 and value_b64 in
+/// base64. A JSON value other than a string is stored as JSON text, and null is refused.
+///
+/// A file is checked to its end before the first write. If the input is ambiguous, the error names
+/// the option that chooses.
 ///
 /// If the leader is lost, the import waits; no record is lost or duplicated. Loading the same file
 /// again is harmless. With an etcd, the import stops at a record whose outcome is unknown.
@@ -76,6 +88,7 @@ const FORMATS: &str = "import reads CSV, TSV, JSON Lines such as {\"key\":\"k\",
 Examples:
   kvctl import settings.csv
   kvctl import users.csv --key-column id --value-column email
+  kvctl import users.csv --key-column id --dry-run
   kvctl import data.jsonl
   gzip -dc data.jsonl.gz | kvctl import -
   kvctl import data.jsonl --prefix copy/ --rate 300
@@ -84,7 +97,8 @@ Examples:
   consul kv export app/ | kvctl import -
 
 JSON fields: schema_version, loaded, skipped (bad lines), lines, bytes, seconds, complete, leases
-(granted); in a JSON object or list and in another tool's export, a line is one record")]
+(granted); in a JSON object or list and in another tool's export, a line is one record. With
+--dry-run, loaded counts what would be loaded, and records has the first ones")]
 pub struct Import {
     /// File to load; `-` reads standard input
     pub file: PathBuf,
@@ -94,6 +108,9 @@ pub struct Import {
     /// Maximum number of records per second
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub rate: Option<u32>,
+    /// Check the input and show its first records; needs no cluster
+    #[arg(long)]
+    pub dry_run: bool,
     /// Action for a bad line
     #[arg(long, value_enum, default_value_t = OnError::Stop)]
     pub on_error: OnError,
@@ -111,7 +128,7 @@ pub struct Import {
 /// Action for a line that is not a valid record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum OnError {
-    /// Stop at the line; the lines before it are loaded
+    /// Load nothing from a file; from a pipe, the lines before it are loaded
     Stop,
     /// Report the line on standard error and continue; fail only if every line is bad
     Skip,
@@ -127,10 +144,65 @@ struct ImportSummary {
     seconds: f64,
     complete: bool,
     leases: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    records: Option<Vec<Value>>,
+}
+
+impl Import {
+    /// Returns the name of the input for messages.
+    fn source(&self) -> String {
+        match self.file.as_os_str() == "-" {
+            true => "standard input".to_owned(),
+            false => self.file.display().to_string(),
+        }
+    }
+
+    fn cannot_read(&self, error: &io::Error) -> Failure {
+        Failure::usage(format!("cannot read {}: {error}", self.source()))
+    }
 }
 
 pub fn job(command: Import) -> Job {
-    Job::new(Needs::Nodes, command, run)
+    match command.dry_run {
+        true => Job::new(Needs::Anything, command, preview),
+        false => Job::new(Needs::Nodes, command, run),
+    }
+}
+
+async fn preview(global: &Global, command: Import) -> CommandResult {
+    let (file, total) = open(&command.file).await.map_err(|error| command.cannot_read(&error))?;
+    let mut source = Source::start(&command, &file)?;
+    let mut summary = ImportSummary { complete: true, ..ImportSummary::default() };
+    let mut first = Vec::new();
+    let progress = Progress::bytes("checking", total);
+    while let Some(record) = source.next().await? {
+        progress.position(source.input.position());
+        summary.loaded += 1;
+        summary.bytes += (record.key.len() + record.value.len()) as u64;
+        if summary.loaded <= PREVIEW_RECORDS {
+            first.push(record);
+        }
+    }
+    drop(progress);
+    let pairs =
+        first.iter().map(|ImportRecord { key, value, .. }| JsonPair { key, value, lease: None });
+    let records = Vec::from_iter(pairs.map(|pair| json!(pair)));
+    if global.output == Format::Json {
+        summary.lines = source.last.number();
+        output::json(&ImportSummary {
+            records: Some(records),
+            skipped: source.skipped,
+            ..summary
+        })?;
+    } else {
+        records.iter().try_for_each(|record| output::line(record.to_string()))?;
+        output::note(format!("would load {}; nothing was written", count(summary.loaded)));
+    }
+    Ok(0)
+}
+
+fn count(records: u64) -> String {
+    format!("{records} {}", if records == 1 { "record" } else { "records" })
 }
 
 async fn run(global: &Global, command: Import) -> CommandResult {
@@ -140,45 +212,93 @@ async fn run(global: &Global, command: Import) -> CommandResult {
         ..Options::default()
     };
     // Open the file first: a misspelled name should not wait for the cluster.
-    let (file, total) = open(&command.file).await?;
+    let (file, total) = open(&command.file).await.map_err(|error| command.cannot_read(&error))?;
     let cluster = connection::connect_with(global, None, options).await?;
     let began = Instant::now();
-    let mut import = Importer {
-        progress: Progress::bytes("importing", total),
-        cluster: &cluster,
-        input: Input::start(file, command.reading.clone())
-            .map_err(|error| Failure::failed(format!("cannot start a thread: {error}")))?,
-        last: Place::Line(0),
-        command: &command,
-        leases: LeaseMap::default(),
-        summary: ImportSummary::default(),
+    let checked = match total {
+        Some(total) => check(&cluster, &command, &file, total).await,
+        None => Ok(()),
     };
-    let completion = import.run().await;
-    let Importer { mut summary, progress, leases, last, .. } = import;
-    drop(progress);
+    let mut summary = ImportSummary::default();
+    let mut last = Place::Line(0);
+    let completion = async {
+        checked?;
+        let mut import = Importer {
+            progress: Progress::bytes("importing", total),
+            cluster: &cluster,
+            source: Source::start(&command, &file)?,
+            command: &command,
+            leases: LeaseMap::default(),
+            summary: &mut summary,
+            submitted: 0,
+        };
+        let completion = import.run().await;
+        last = import.source.last;
+        import.summary.skipped = import.source.skipped;
+        import.summary.leases = import.leases.granted();
+        Ok((import.submitted, completion))
+    };
+    let (submitted, completion) = completion.await.unwrap_or_else(|failure| (0, Err(failure)));
     summary.lines = last.number();
-    summary.leases = leases.granted();
     summary.seconds = began.elapsed().as_secs_f64();
     summary.complete = completion.is_ok();
-    let is_refused = last.number() == 0 && matches!(&completion, Err(it) if it.exit == Exit::Usage);
-    if !is_refused || global.output == Format::Json {
+    if submitted > 0 || summary.complete || global.output == Format::Json {
         report(global, &summary, last.unit())?;
     }
-    completion.map(|()| 0)
+    completion.map(|()| 0).map_err(|mut failure| {
+        let loaded = count(summary.loaded);
+        failure.message += &match submitted {
+            0 => "\n       nothing was loaded".to_owned(),
+            _ => format!(
+                "\n       loaded so far: {loaded} up to {last} (loading them again is harmless)"
+            ),
+        };
+        failure
+    })
 }
 
-/// Returns the file, or standard input for `-`, and its length if that is known.
-async fn open(path: &Path) -> Result<(Box<dyn Read + Send>, Option<u64>), Failure> {
-    if path.as_os_str() == "-" {
-        return Ok((Box::new(io::stdin()), None));
-    }
-    let cannot = |error| Failure::usage(format!("cannot read {}: {error}", path.display()));
-    let file = tokio::fs::File::open(path).await.map_err(cannot)?;
-    let metadata = file.metadata().await.map_err(cannot)?;
+/// Returns the file, or standard input for `-`, and its length if it can be read twice.
+async fn open(path: &Path) -> io::Result<(File, Option<u64>)> {
+    let file = match path.as_os_str() == "-" {
+        true => io::stdin().as_fd().try_clone_to_owned()?.into(),
+        false => tokio::fs::File::open(path).await?.into_std().await,
+    };
+    let metadata = file.metadata()?;
     if metadata.is_dir() {
-        return Err(cannot(io::Error::other("it is a directory")));
+        return Err(io::Error::other("it is a directory"));
     }
-    Ok((Box::new(file.into_std().await), metadata.is_file().then_some(metadata.len())))
+    Ok((file, metadata.is_file().then_some(metadata.len())))
+}
+
+/// Reads `file` to its end without a write, and returns to its start.
+async fn check(
+    cluster: &ClusterConnection<'_>,
+    command: &Import,
+    mut file: &File,
+    total: u64,
+) -> Result<(), Failure> {
+    let start = file.stream_position().map_err(|error| command.cannot_read(&error))?;
+    let mut source = Source::start(command, file)?;
+    source.is_silent = true;
+    let progress = Progress::bytes("checking", Some(total));
+    let mut largest = (SMALL_RECORD_BYTES, None);
+    while let Some(record) = source.next().await? {
+        progress.position(source.input.position());
+        let bytes = record.key.len() + record.value.len();
+        if bytes > largest.0 {
+            largest = (bytes, Some((source.last, record)));
+        }
+    }
+    if let (_, Some((place, ImportRecord { key, mut value, .. }))) = largest {
+        // Only the cluster knows its limit. It checks the size of a branch that never runs too.
+        value.truncate(value.len().saturating_sub(TRANSACTION_BYTES));
+        let failure = vec![RequestOp::Put(PutRequest { key, value, ..PutRequest::default() })];
+        let probe = Operation::Transaction(Transaction { failure, ..Transaction::default() });
+        if let Err(ClientError::Invalid(why)) = cluster.client.write(probe).await {
+            source.skip_or_stop(place, &why)?;
+        }
+    }
+    file.seek(SeekFrom::Start(start)).map(drop).map_err(|error| command.cannot_read(&error))
 }
 
 /// `unit` is the word for a part of the input.
@@ -197,10 +317,9 @@ fn report(global: &Global, summary: &ImportSummary, unit: &str) -> Result<(), Fa
                 1 => ", 1 lease granted".to_owned(),
                 leases => format!(", {leases} leases granted"),
             };
-            let records = if summary.loaded == 1 { "record" } else { "records" };
             output::line(format!(
-                "loaded {} {records} in {} ({rate:.0}/s){skipped}{leases}",
-                summary.loaded,
+                "loaded {} in {} ({rate:.0}/s){skipped}{leases}",
+                count(summary.loaded),
                 short_duration(Duration::from_secs_f64(summary.seconds)),
             ))
         }
@@ -209,13 +328,12 @@ fn report(global: &Global, summary: &ImportSummary, unit: &str) -> Result<(), Fa
 
 struct Importer<'a> {
     cluster: &'a ClusterConnection<'a>,
-    input: Input,
-    /// Position of the latest item.
-    last: Place,
+    source: Source<'a>,
     command: &'a Import,
     leases: LeaseMap,
     progress: Progress,
-    summary: ImportSummary,
+    summary: &'a mut ImportSummary,
+    submitted: u32,
 }
 
 /// Result of one put.
@@ -238,10 +356,9 @@ impl Importer<'_> {
             let completion = self.handle_completion(&mut keys, completion).await;
             stop = stop.and(completion);
         }
-        stop.map_err(|failure| self.add_progress(failure))?;
-        if self.summary.loaded == 0 && self.summary.skipped > 0 {
-            let text = format!("nothing was loaded: {} has no valid record", self.source());
-            return Err(Failure::failed(text).next(FORMATS));
+        stop?;
+        if self.summary.loaded == 0 && self.source.skipped > 0 {
+            return Err(Failure::failed("the cluster has refused every record"));
         }
         Ok(())
     }
@@ -255,20 +372,19 @@ impl Importer<'_> {
         let mut interrupt = Interrupt::new()?;
         let interrupted = || Failure::new(Exit::Interrupted, "interrupted");
         let began = Instant::now();
-        let mut submitted = 0_u32;
         loop {
-            let item = tokio::select! {
-                item = self.input.next() => item,
+            let pair = tokio::select! {
+                pair = self.source.next() => pair?,
                 () = interrupt.wait() => return Err(interrupted()),
             };
-            let item = item.map_err(|error| self.unreadable(&error))?;
-            let Some(item) = item else { return Ok(()) };
-            let Some(pair) = self.accept(item)? else { continue };
-            let place = self.last;
-            let key: Bytes = [self.command.prefix.as_bytes(), &pair.key].concat().into();
-            let due =
-                self.command.rate.map(|rate| began + Duration::from_secs(1) * submitted / rate);
-            submitted = submitted.saturating_add(1);
+            let Some(pair) = pair else { return Ok(()) };
+            let place = self.source.last;
+            let key = pair.key;
+            let due = self
+                .command
+                .rate
+                .map(|rate| began + Duration::from_secs(1) * self.submitted / rate);
+            self.submitted = self.submitted.saturating_add(1);
             loop {
                 let full = in_flight.len() >= self.command.in_flight.into();
                 let early = due.is_some_and(|due| Instant::now() < due);
@@ -295,38 +411,6 @@ impl Importer<'_> {
         }
     }
 
-    fn unreadable(&self, error: &io::Error) -> Failure {
-        let source = self.source();
-        let cause = error.get_ref();
-        if let Some(Ambiguity { problem, remedy }) = cause.and_then(|it| it.downcast_ref()) {
-            let text = format!("nothing was loaded from {source}: {problem}");
-            return Failure::usage(text).next(*remedy);
-        }
-        let failure = Failure::failed(format!("cannot read {source}: {error}"));
-        match cause.and_then(|it| it.downcast_ref()) {
-            // The user may have passed a workbook.
-            Some(NotText::Other(_)) => failure.next(FORMATS),
-            _ => failure,
-        }
-    }
-
-    /// Returns the record of an item, if it has one.
-    fn accept(&mut self, item: Item) -> Result<Option<ImportRecord>, Failure> {
-        match item {
-            Item::Record(place, record) => {
-                self.last = place;
-                return Ok(Some(record));
-            }
-            Item::Blank(place) => self.last = place,
-            Item::Bad(place, why) => {
-                self.last = place;
-                self.skip_or_stop(place, &why)?;
-            }
-            Item::Warning(text) => output::warn(text),
-        }
-        Ok(None)
-    }
-
     async fn handle_completion(
         &mut self,
         keys: &mut HashSet<Bytes>,
@@ -339,49 +423,12 @@ impl Importer<'_> {
             Ok(()) => {
                 self.summary.loaded += 1;
                 self.summary.bytes += bytes as u64;
-                self.progress.position(self.input.position());
+                self.progress.position(self.source.input.position());
                 self.progress.message(format!("{} records", self.summary.loaded));
                 Ok(())
             }
-            Err(ClientError::Invalid(why)) => self.skip_or_stop(place, &why),
+            Err(ClientError::Invalid(why)) => self.source.skip_or_stop(place, &why),
             Err(error) => Err(Failure::from(error).with_context(place)),
         }
-    }
-
-    fn skip_or_stop(&mut self, place: Place, why: &str) -> Result<(), Failure> {
-        let text = format!("{place} of {}: {why}", self.source());
-        if self.command.on_error == OnError::Skip {
-            self.summary.skipped += 1;
-            output::warn(format!("{text}; skipped"));
-            return Ok(());
-        }
-        let mut failure = Failure::failed(text);
-        if place == Place::Line(1) {
-            failure = failure.next(FORMATS);
-        }
-        let unit = place.unit();
-        Err(failure.next(format!("fix the {unit}, or skip bad {unit}s with --on-error skip")))
-    }
-
-    /// Returns the name of the source for messages.
-    fn source(&self) -> String {
-        match self.command.file.as_os_str() == "-" {
-            true => "standard input".to_owned(),
-            false => self.command.file.display().to_string(),
-        }
-    }
-
-    /// Adds the progress made before the failure to its message.
-    fn add_progress(&self, mut failure: Failure) -> Failure {
-        let loaded = self.summary.loaded;
-        let part = match self.last {
-            Place::Line(0) => return failure,
-            Place::Line(lines) => format!("from the first {lines} lines"),
-            Place::Record(records) => format!("of the first {records}"),
-        };
-        failure.message.push_str(&format!(
-            "\n       loaded so far: {loaded} records {part} (loading them again is harmless)"
-        ));
-        failure
     }
 }

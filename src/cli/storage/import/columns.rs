@@ -19,7 +19,8 @@ const MAX_LISTED: usize = 20;
 /// Maximum number of characters that a message quotes from the input.
 const MAX_QUOTED: usize = 40;
 
-pub const CHOOSE: &str = "choose with --key-column and --value-column, by name or by number";
+pub const CHOOSE: &str = "choose with --key-column and --value-column, by name or by number; \
+                          with --key-column alone, each row is stored as JSON";
 
 pub struct Column {
     /// Position, counted from 0.
@@ -32,7 +33,8 @@ pub struct Column {
 #[derive(Clone, Copy)]
 pub struct Choice {
     pub key: usize,
-    pub value: usize,
+    /// `None` stores the whole row as JSON.
+    pub value: Option<usize>,
 }
 
 pub fn same_name(a: &str, b: &str) -> bool {
@@ -68,16 +70,17 @@ impl Columns {
             (Some(key), Some(value), _) if key == value => {
                 Err(self.ambiguity("the key and the value need different columns"))
             }
-            (Some(key), Some(value), _) => Ok(Choice { key, value }),
+            (Some(key), Some(value), _) => Ok(Choice { key, value: Some(value) }),
             (_, _, [first, second]) => {
                 let is_reversed = match (key, value) {
                     (None, None) => self.are_named && is_value_name(&first.label),
                     _ => key == Some(second.index) || value == Some(first.index),
                 };
                 let (left, right) = if is_reversed { (second, first) } else { (first, second) };
-                Ok(Choice { key: key.unwrap_or(left.index), value: value.unwrap_or(right.index) })
+                Ok(Choice { key: key.unwrap_or(left.index), value: value.or(Some(right.index)) })
             }
             (_, _, [] | [_]) => Err(self.ambiguity("a key and a value need two columns")),
+            (Some(key), None, _) if options.key_column.is_some() => Ok(Choice { key, value: None }),
             _ => Err(self.unclear()),
         }
     }

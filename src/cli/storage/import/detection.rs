@@ -1,4 +1,4 @@
-//! Recognition of an input's format by its first lines.
+//! Recognition of an input's encoding and format by its first lines.
 //!
 //! One line that is a JSON record shows that the input is JSON Lines, even after damaged lines. The
 //! sample ends there, because a program that writes JSON Lines may pause after each line.
@@ -9,8 +9,9 @@ use std::io::{self, BufRead, Read};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
+use super::ambiguity::Ambiguity;
 use super::lines::FIELDS;
-use super::options::{InputFormat, ReadingOptions};
+use super::options::{Encoding, InputFormat, ReadingOptions};
 use super::record::MAX_RECORD_BYTES;
 use super::table;
 
@@ -19,6 +20,9 @@ const SAMPLE_BYTES: usize = 2 << 20;
 
 /// Length of the beginning that is compared with signatures.
 const SIGNATURE_BYTES: usize = 64;
+
+/// Number of adjacent bytes beyond ASCII that shows another script than Latin.
+const FOREIGN_RUN: usize = 4;
 
 /// Reader for an input.
 pub enum Reader {
@@ -53,20 +57,41 @@ impl Sample {
         Ok(sample)
     }
 
-    pub fn reader(&self, options: &ReadingOptions) -> Reader {
+    /// True for the encoding that Excel uses in western countries. A UTF-8 file with a damaged byte
+    /// is not converted, because its first line beyond ASCII decides.
+    pub fn is_windows_1252(&self, options: &ReadingOptions) -> Result<bool, Ambiguity> {
+        if let Some(encoding) = options.encoding {
+            return Ok(encoding == Encoding::Windows1252);
+        }
+        let first = self.text.split(|byte| *byte == b'\n').find(|line| !line.is_ascii());
+        if first.is_none_or(|line| str::from_utf8(line).is_ok()) || self.text.contains(&0) {
+            return Ok(false);
+        }
+        if self.text.split(u8::is_ascii).any(|run| run.len() >= FOREIGN_RUN) {
+            return Err(Ambiguity {
+                problem: "it is not UTF-8, and probably not Windows-1252 either".to_owned(),
+                remedy: "convert it, as with `iconv -f windows-1251 -t utf-8`, or choose with \
+                         --encoding",
+            });
+        }
+        Ok(true)
+    }
+
+    /// Returns `None` if the sample has no known format.
+    pub fn reader(&self, options: &ReadingOptions) -> Option<Reader> {
         match options.format {
-            Some(InputFormat::Csv) => Reader::Table,
-            Some(InputFormat::Jsonl) => Reader::Lines,
-            Some(InputFormat::Object) => Reader::Document,
-            None if options.describe_table() => Reader::Table,
+            Some(InputFormat::Csv) => Some(Reader::Table),
+            Some(InputFormat::Jsonl) => Some(Reader::Lines),
+            Some(InputFormat::Object) => Some(Reader::Document),
+            None if options.describe_table() => Some(Reader::Table),
             None => self.recognise(options),
         }
     }
 
-    fn recognise(&self, options: &ReadingOptions) -> Reader {
+    fn recognise(&self, options: &ReadingOptions) -> Option<Reader> {
         let signature = signature(&self.text);
         let has_selectors = options.selectors().next().is_some();
-        match signature[..] {
+        Some(match signature[..] {
             _ if is_from_etcdctl(&signature) => Reader::Exports,
             [b'[', b']', ..] => Reader::Exports,
             [b'[', b'{', ..] if self.may_be_from_consul() => Reader::Exports,
@@ -74,8 +99,8 @@ impl Sample {
             _ if self.has_record_line && !has_selectors => Reader::Lines,
             [b'[' | b'{', ..] => Reader::Document,
             _ if has_selectors || table::is_table(&self.text, options) => Reader::Table,
-            _ => Reader::Lines,
-        }
+            _ => return None,
+        })
     }
 
     /// Only `flags` tells Consul's values, which are in base64, from the text of any other list.

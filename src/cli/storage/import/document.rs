@@ -86,7 +86,7 @@ fn pass_on(
 
 fn read_object(object: Json<'_>, sink: Sink<'_>) -> io::Result<()> {
     pass_on(object.members().map(|(key, value)| pair(key, value)), sink)?;
-    match object.members().filter(|(_, value)| value.is_object() || value.is_list()).count() {
+    match object.members().filter(|(_, value)| value.is_nested()).count() {
         0 => Ok(()),
         nested => sink(Item::Warning(format!(
             "values that are objects or lists, and are stored as JSON text: {nested}"
@@ -96,8 +96,12 @@ fn read_object(object: Json<'_>, sink: Sink<'_>) -> io::Result<()> {
 
 /// The user of `{"items": [RECORD, …]}` hardly wants one key with the name `items`.
 fn refuse_wrapped_records(object: Json<'_>) -> Result<(), Ambiguity> {
-    let has_records = |value: Json<'_>| value.elements().next().is_some_and(has_record_field);
-    let Some((name, _)) = object.members().find(|(_, value)| has_records(*value)) else {
+    let is_from_kvctl = object.members().any(|(name, _)| label(name) == "schema_version");
+    let has_records = |(name, value): &(Json<'_>, Json<'_>)| match value.elements().next() {
+        Some(first) => has_record_field(first),
+        None => is_from_kvctl && label(*name) == "items",
+    };
+    let Some((name, _)) = object.members().find(has_records) else {
         return Ok(());
     };
     let problem = format!("its member {} is a list of records", quoted(&label(name)));
@@ -113,8 +117,8 @@ fn label(name: Json<'_>) -> String {
 }
 
 fn pair(key: Json<'_>, value: Json<'_>) -> Result<ImportRecord, String> {
-    if key.is_object() || key.is_list() {
-        return Err("the key is an object or a list".to_owned());
+    if key.is_nested() {
+        return Err(lines::NESTED_KEY.to_owned());
     }
     let key = key.to_text()?;
     let value = value.to_text().map_err(|why| format!("key {}: {why}", quoted(&key)))?;
@@ -127,7 +131,8 @@ enum Fields {
     Standard,
     Chosen {
         key: String,
-        value: String,
+        /// `None` stores the whole record.
+        value: Option<String>,
     },
 }
 
@@ -145,8 +150,9 @@ impl Fields {
         let columns = Columns { filled: filled.collect(), count: names.len(), are_named: true };
         let choice = columns.choose(options)?;
         let key = names[choice.key].clone();
-        let value = names[choice.value].clone();
-        let is_obvious = names.len() == 2 && is_key_name(&key) && is_value_name(&value);
+        let value = choice.value.map(|index| names[index].clone());
+        let is_obvious =
+            names.len() == 2 && is_key_name(&key) && value.as_deref().is_some_and(is_value_name);
         if has_selectors || is_obvious {
             Ok(Fields::Chosen { key, value })
         } else {
@@ -166,12 +172,10 @@ impl Fields {
             found.map(|(_, value)| value).ok_or_else(|| format!("missing field {}", quoted(wanted)))
         };
         match self {
-            Fields::Chosen { key, value } => pair(field(key)?, field(value)?),
-            Fields::Standard => match (field("key"), field("value"), entry.members().count()) {
-                // Unlike a line, such a record may have a number as its value.
-                (Ok(key), Ok(value), 2) => pair(key, value),
-                _ => lines::parse_record(entry.as_str().as_bytes()),
-            },
+            Fields::Chosen { key, value } => {
+                pair(field(key)?, value.as_deref().map_or(Ok(entry), field)?)
+            }
+            Fields::Standard => lines::record(entry),
         }
     }
 }

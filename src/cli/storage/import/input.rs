@@ -4,7 +4,7 @@
 //! few records ahead of the cluster, so a stream of any size takes little memory.
 
 use std::cell::Cell;
-use std::io::{self, BufReader, Read};
+use std::io::{self, BufRead, BufReader, Read};
 use std::thread::JoinHandle;
 
 use tokio::sync::mpsc;
@@ -69,11 +69,37 @@ impl Input {
 pub fn read(file: impl Read, options: &ReadingOptions, sink: Sink<'_>) -> io::Result<()> {
     let mut rest = BufReader::with_capacity(BUFFER_BYTES, TextReader::new(file));
     let sample = Sample::read(&mut rest, options)?;
+    let encoding = rest.get_ref().encoding();
+    if !sample.is_windows_1252(options)? || encoding != "UTF-8" {
+        return read_text(&sample, rest, encoding, options, sink);
+    }
+    let text = TextReader::windows_1252(sample.text.chain(rest));
+    let mut rest = BufReader::with_capacity(BUFFER_BYTES, text);
+    let sample = Sample::read(&mut rest, options)?;
+    let encoding = rest.get_ref().encoding();
+    read_text(&sample, rest, encoding, options, sink)
+}
+
+fn read_text(
+    sample: &Sample,
+    rest: impl BufRead,
+    encoding: &str,
+    options: &ReadingOptions,
+    sink: Sink<'_>,
+) -> io::Result<()> {
+    let text = sample.text.chain(rest);
+    let mut announce = |format: &str| sink(Item::Reading(format!("{encoding}, {format}")));
     match sample.reader(options) {
-        Reader::Lines => lines::read(sample.text.chain(rest), sink),
-        Reader::Exports => read_exports(sample.text.chain(rest), sink),
-        Reader::Document => document::read(sample.text.chain(rest), options, sink),
-        Reader::Table => table::read(&sample.text, rest, options, sink),
+        Some(Reader::Lines) => announce("JSON Lines").and_then(|()| lines::read(text, sink)),
+        Some(Reader::Exports) => {
+            announce("an etcdctl or Consul export").and_then(|()| read_exports(text, sink))
+        }
+        Some(Reader::Document) => {
+            announce("JSON").and_then(|()| document::read(text, options, sink))
+        }
+        Some(Reader::Table) => table::read(&sample.text, text, encoding, options, sink),
+        // Records may follow the damaged lines that fill the sample.
+        None => lines::read(text, sink),
     }
 }
 

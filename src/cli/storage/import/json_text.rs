@@ -17,6 +17,19 @@ impl<'t> Json<'t> {
         Ok(Values(text))
     }
 
+    /// Checks that `text` is one value.
+    pub fn parse(text: &'t str) -> serde_json::Result<Json<'t>> {
+        serde_json::from_str::<IgnoredAny>(text).map(|_| Json(text.trim_ascii()))
+    }
+
+    pub fn non_null(self) -> Option<Json<'t>> {
+        (self.0 != "null").then_some(self)
+    }
+
+    pub fn is_nested(self) -> bool {
+        self.is_list() || self.is_object()
+    }
+
     pub fn as_str(self) -> &'t str {
         self.0
     }

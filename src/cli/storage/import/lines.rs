@@ -9,12 +9,16 @@ use std::io::{self, BufRead, Read};
 
 use bytes::Bytes;
 
+use super::columns::quoted;
+use super::json_text::Json;
 use super::record::{ImportRecord, Item, MAX_RECORD_BYTES, Place, Sink};
-use crate::keys::key_encoding::{RawJsonPair, from_base64, parse_lease};
+use crate::keys::key_encoding::{from_base64, parse_lease};
 use kvraft_text::why_not_text;
 
 /// Names of the fields that a record may have.
 pub const FIELDS: [&str; 6] = ["key", "key_b64", "value", "value_b64", "lease", "ttl_seconds"];
+
+pub const NESTED_KEY: &str = "the key is an object or a list";
 
 /// Passes one item for each line of `text` to `sink`.
 pub fn read(mut text: impl BufRead, sink: Sink<'_>) -> io::Result<()> {
@@ -31,52 +35,73 @@ pub fn read(mut text: impl BufRead, sink: Sink<'_>) -> io::Result<()> {
             text.skip_until(b'\n')?;
             continue;
         }
-        sink(match parse(line) {
-            Ok(Some(record)) => Item::Record(place, record),
-            Ok(None) => Item::Blank(place),
-            Err(why) => Item::Bad(place, why),
+        sink(match why_not_text(line) {
+            Some(why) => Item::NotText(place, why),
+            None if line.trim_ascii().is_empty() => Item::Blank(place),
+            None => Item::new(place, parse(&String::from_utf8_lossy(line))),
         })?;
     }
     Ok(())
 }
 
-/// Parses a line. Returns `None` if it is blank.
-fn parse(line: &[u8]) -> Result<Option<ImportRecord>, String> {
-    if line.trim_ascii().is_empty() {
-        return Ok(None);
-    }
-    parse_record(line).map(Some)
+fn parse(line: &str) -> Result<ImportRecord, String> {
+    record(Json::parse(line).map_err(|error| {
+        let text = error.to_string();
+        format!(
+            "{} (column {})",
+            text.split(" at line ").next().unwrap_or_default(),
+            error.column()
+        )
+    })?)
 }
 
-pub fn parse_record(line: &[u8]) -> Result<ImportRecord, String> {
-    let read: RawJsonPair = serde_json::from_slice(line).map_err(|error| {
-        if let Some(why) = why_not_text(line) {
-            return why;
+/// Reads a record with the standard fields, whether from a line or from a list.
+pub fn record(entry: Json<'_>) -> Result<ImportRecord, String> {
+    if !entry.is_object() {
+        return Err("it is not an object with `key` and `value`".to_owned());
+    }
+    let mut fields = [None; FIELDS.len()];
+    for (name, value) in entry.members() {
+        let name = name.to_text()?;
+        let Some(index) = FIELDS.iter().position(|field| *field == name) else {
+            return Err(format!("unknown field {}, expected `key` and `value`", quoted(&name)));
+        };
+        if fields[index].replace(value).is_some() {
+            return Err(format!("duplicate field `{name}`"));
         }
-        let column = error.column();
-        let text = error.to_string();
-        let text = text.split(" at line ").next().unwrap_or_default();
-        format!("{text} (column {column})")
-    })?;
-    let key = decode_field("key", read.key, read.key_b64)?;
-    let value = decode_field("value", read.value, read.value_b64)?;
-    let record = ImportRecord::without_lease(key, value)?;
-    let lease = match (read.lease, read.ttl_seconds) {
-        (Some(id), Some(seconds)) => Some((parse_lease(&id)?, seconds)),
+    }
+    let [key, key_b64, value, value_b64, lease, ttl_seconds] = fields;
+    if key.is_some_and(Json::is_nested) {
+        return Err(NESTED_KEY.to_owned());
+    }
+    let key = decode_field("key", key, key_b64)?;
+    let record = ImportRecord::without_lease(key, decode_field("value", value, value_b64)?)?;
+    let lease = match (lease.and_then(Json::non_null), ttl_seconds.and_then(Json::non_null)) {
+        (Some(id), Some(seconds)) => {
+            let seconds =
+                seconds.as_str().parse().map_err(|why| format!("`ttl_seconds`: {why}"))?;
+            Some((parse_lease(&id.to_text()?)?, seconds))
+        }
         (None, None) => None,
         _ => return Err("`lease` and `ttl_seconds` must be given together".to_owned()),
     };
     Ok(ImportRecord { lease, ..record })
 }
 
-fn decode_field(name: &str, text: Option<String>, base64: Option<String>) -> Result<Bytes, String> {
-    match (text, base64) {
-        (Some(text), None) => Ok(text.into()),
-        (None, Some(text)) => from_base64(&text)
+fn decode_field(
+    name: &str,
+    text: Option<Json<'_>>,
+    base64: Option<Json<'_>>,
+) -> Result<Bytes, String> {
+    match (text, base64.and_then(Json::non_null)) {
+        (Some(text), None) => Ok(text.to_text()?.into()),
+        (None, None) => Err(format!("missing field `{name}` (or `{name}_b64`)")),
+        (_, Some(_)) if text.and_then(Json::non_null).is_some() => {
+            Err(format!("both `{name}` and `{name}_b64` are given"))
+        }
+        (_, Some(base64)) => from_base64(&base64.to_text()?)
             .map(Bytes::from)
             .map_err(|error| format!("`{name}_b64` is not valid base64: {error}")),
-        (None, None) => Err(format!("missing field `{name}` (or `{name}_b64`)")),
-        (Some(_), Some(_)) => Err(format!("both `{name}` and `{name}_b64` are given")),
     }
 }
 
@@ -90,36 +115,34 @@ mod tests {
     }
 
     #[test]
-    fn text_and_base64_are_read_and_blank_lines_are_skipped() {
-        assert_eq!(parse(br#"{"key":"a","value":"b"}"#), Ok(Some(pair(b"a", b"b"))));
-        assert_eq!(parse(br#" {"value":"","key":"a\n"} "#), Ok(Some(pair(b"a\n", b""))));
-        let bytes = br#"{"key_b64":"/w==","value_b64":"AAE="}"#;
-        assert_eq!(parse(bytes), Ok(Some(pair(b"\xff", b"\0\x01"))));
-        let leased = br#"{"key":"a","value":"b","lease":"1a","ttl_seconds":7}"#;
+    fn text_and_base64_are_read() {
+        assert_eq!(parse(r#"{"key":"a","value":"b"}"#), Ok(pair(b"a", b"b")));
+        assert_eq!(parse(r#" {"value":"","key":"a\n"} "#), Ok(pair(b"a\n", b"")));
+        let bytes = r#"{"key_b64":"/w==","value_b64":"AAE="}"#;
+        assert_eq!(parse(bytes), Ok(pair(b"\xff", b"\0\x01")));
+        let leased = r#"{"key":"a","value":"b","lease":"1a","ttl_seconds":7}"#;
         let lease = Some((LeaseId(0x1a), 7));
-        assert_eq!(parse(leased), Ok(Some(ImportRecord { lease, ..pair(b"a", b"b") })));
-        assert_eq!(parse(b" \r"), Ok(None));
+        assert_eq!(parse(leased), Ok(ImportRecord { lease, ..pair(b"a", b"b") }));
+        assert_eq!(parse(r#"{"key":1,"value":[1, 2],"lease":null}"#), Ok(pair(b"1", b"[1,2]")));
     }
 
     #[test]
     fn a_bad_line_says_what_is_wrong() {
         for (line, says) in [
-            (&br#"{"key":"a""#[..], "EOF while parsing"),
-            (br#"{"key":"a","valeu":"b"}"#, "unknown field `valeu`"),
-            (br#"{"key":"a"}"#, "missing field `value`"),
-            (br#"{"value":"a"}"#, "missing field `key`"),
-            (br#"{"key":"","value":"b"}"#, "the key is empty"),
-            (br#"{"key":"a","key_b64":"YQ==","value":"b"}"#, "both `key` and `key_b64`"),
-            (br#"{"key_b64":"?","value":"b"}"#, "not valid base64"),
-            (br#"{"key":1,"value":"b"}"#, "invalid type"),
-            (br#"{"key":"a","value":"b","lease":"1a"}"#, "must be given together"),
-            (b"\xff\xfe", "byte 0xff in column 1 is not UTF-8"),
-            (b"{\"key\":\"gr\xfc\xdfe\",\"value\":\"b\"}", "byte 0xfc in column 11 is not UTF-8"),
-            (br#"[]"#, "invalid length"),
-            (br#"{"key":"a","value":"b"} x"#, "trailing characters"),
+            (r#"{"key":"a""#, "EOF while parsing"),
+            (r#"{"key":"a","valeu":"b"}"#, "unknown field `valeu`"),
+            (r#"{"key":"a"}"#, "missing field `value`"),
+            (r#"{"value":"a"}"#, "missing field `key`"),
+            (r#"{"key":"","value":"b"}"#, "the key is empty"),
+            (r#"{"key":"a","key_b64":"YQ==","value":"b"}"#, "both `key` and `key_b64`"),
+            (r#"{"key_b64":"?","value":"b"}"#, "not valid base64"),
+            (r#"{"key":"a","value":null}"#, "null cannot be stored"),
+            (r#"{"key":"a","value":"b","lease":"1a"}"#, "must be given together"),
+            (r#"[]"#, "not an object"),
+            (r#"{"key":"a","value":"b"} x"#, "trailing characters"),
         ] {
             let error = parse(line).unwrap_err();
-            assert!(error.contains(says), "{}: {error}", String::from_utf8_lossy(line));
+            assert!(error.contains(says), "{line}: {error}");
             assert!(!error.contains(" at line "), "{error}");
         }
     }

@@ -6,7 +6,8 @@ const HEADING: &str = "If the input is ambiguous";
 
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct ReadingOptions {
-    /// Column or JSON field with the keys: its name, or its number from 1
+    /// Column or JSON field with the keys: its name, or its number from 1. If no other column is
+    /// clearly the value, the whole row is stored as JSON
     #[arg(long, value_name = "COLUMN", value_parser = Selector::parse, help_heading = HEADING)]
     pub key_column: Option<Selector>,
     /// Column or JSON field with the values
@@ -24,6 +25,9 @@ pub struct ReadingOptions {
     /// Format of the input
     #[arg(long, value_enum, help_heading = HEADING)]
     pub format: Option<InputFormat>,
+    /// Encoding of an input without a byte-order mark
+    #[arg(long, value_enum, ignore_case = true, help_heading = HEADING)]
+    pub encoding: Option<Encoding>,
 }
 
 impl ReadingOptions {
@@ -48,6 +52,14 @@ pub enum InputFormat {
     Jsonl,
     /// One JSON object, whose names are the keys
     Object,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum Encoding {
+    #[value(name = "utf-8", alias = "utf8")]
+    Utf8,
+    #[value(name = "windows-1252", aliases = ["cp1252", "latin1", "iso-8859-1"])]
+    Windows1252,
 }
 
 /// Column as the user names it.
@@ -82,6 +94,6 @@ fn parse_delimiter(text: &str) -> Result<u8, &'static str> {
     match text.as_bytes() {
         b"tab" | br"\t" => Ok(b'\t'),
         &[byte] if !b"\"\r\n".contains(&byte) => Ok(byte),
-        _ => Err("write one character of ASCII, such as `;`, or `tab`"),
+        _ => Err("write one ASCII character, such as `;`, or `tab`"),
     }
 }

@@ -60,10 +60,14 @@ impl fmt::Display for Place {
 /// One step of a reader.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Item {
+    /// How the input is read, in words. It precedes the first record.
+    Reading(String),
     Record(Place, ImportRecord),
     Blank(Place),
     /// The text is no record, for this reason. The reader can continue after it.
     Bad(Place, String),
+    /// Like `Bad`, but the cause is probably the encoding of the whole input.
+    NotText(Place, String),
     /// Something that the user should know about the whole input.
     Warning(String),
 }

@@ -3,8 +3,9 @@
 use std::io::{self, Read};
 
 use super::input::read;
-use super::options::ReadingOptions;
+use super::options::{Encoding, ReadingOptions, Selector};
 use super::record::{Item, MAX_RECORD_BYTES};
+use crate::keys::key_encoding::printable;
 
 const ETCD: &str = r#"{"header":{"revision":4},"kvs":[{"key":"YQ==","version":1},
 {"key":"Yg==","create_revision":2,"mod_revision":2,"version":1,"value":"aGk="}],"count":2}"#;
@@ -16,12 +17,21 @@ const CONSUL: &str = r#"[
 
 /// Returns one line for each item, and one for the error.
 fn outcome(file: impl Read) -> Vec<String> {
+    let mut lines = outcome_with(file, &ReadingOptions::default());
+    lines.retain(|line| !line.starts_with("read as"));
+    lines
+}
+
+fn outcome_with(file: impl Read, options: &ReadingOptions) -> Vec<String> {
     let mut lines = Vec::new();
-    let ended = read(file, &ReadingOptions::default(), &mut |item| {
+    let ended = read(file, options, &mut |item| {
         lines.push(match item {
-            Item::Record(_, it) => format!("{}={}", it.key.escape_ascii(), it.value.escape_ascii()),
+            Item::Reading(text) => format!("read as {text}"),
+            Item::Record(_, record) => {
+                format!("{}={}", printable(&record.key), printable(&record.value))
+            }
             Item::Blank(place) => format!("{place} is blank"),
-            Item::Bad(place, why) => format!("{place}: {why}"),
+            Item::Bad(place, why) | Item::NotText(place, why) => format!("{place}: {why}"),
             Item::Warning(text) => format!("warning: {text}"),
         });
         Ok(())
@@ -151,6 +161,8 @@ fn a_table_has_the_same_records_however_it_was_saved() {
         "Settings of May,,\n,,\nName,Value,\na/1,x y,\na/2,\"1,5\",\n",
         "value\tnote\tkey\rx y\t\ta/1\r1,5\told\ta/2\r",
         "key,value\na/1,x y\nkey,value\na/2,\"1,5\"\n",
+        "\u{feff}key,value\na/1,x y\n\u{feff}\"key\",value\na/2,\"1,5\"\n",
+        "\u{feff}a/1,x y\n\u{feff}a/2,\"1,5\"\n",
     ];
     for table in tables {
         assert_eq!(outcome(table.as_bytes()), ["a/1=x y", "a/2=1,5"], "{table:?}");
@@ -171,6 +183,12 @@ fn an_ambiguous_input_gives_no_record() {
         ),
         (r#"[{"id":1,"name":"a","email":"b"}]"#, "error: it is unclear which columns"),
         (r#"{"items":[{"key":"a","value":"1"}]}"#, "error: its member `items` is a list"),
+        (r#"{"schema_version":1,"items":[],"more":false}"#, "error: its member `items` is a list"),
+        ("sku,price_2024\n1001,350\n1002,410\n", "error: line 1 with `sku` and `price_2024` may"),
+        ("Item #,Price ($)\n1001,350\n1002,410\n", "error: line 1 with `Item #`"),
+        ("PORTS=80,443\nHOSTS=a,b\n", "error: its lines look like NAME=VALUE"),
+        ("a/1\tone\\ntwo\n", "error: it may come from `kvctl scan`"),
+        ("a/1\t\"x\"\n", "error: it may come from `kvctl scan`"),
     ] {
         check(text.as_bytes(), &[doubt]);
     }
@@ -189,6 +207,7 @@ fn json_values_are_stored_as_they_are_written() {
     let documents = [
         r#"{"a": "x", "b": 1.10}"#,
         r#"[["a", "x"], ["b", 1.10]]"#,
+        "{\"key\":\"a\",\"value\":\"x\"}\n{\"key\":\"b\",\"value\":1.10}\n",
         r#"[{"key": "a", "value": "x"}, {"key": "b", "value": 1.10}]"#,
         r#"[{"name": "a", "data": "x"}, {"name": "b", "data": 1.10}]"#,
     ];
@@ -197,4 +216,37 @@ fn json_values_are_stored_as_they_are_written() {
     }
     check(&br#"{"a": [2, 1], "b": null}"#[..], &["a=[2,1]", "record 2: key `b`: null", "warning"]);
     check(&br#"{"a": "x", "b": "#[..], &["error: its JSON is cut off"]);
+}
+
+#[test]
+fn quotes_and_backslashes_of_other_programs_are_read() {
+    assert_eq!(outcome(&b"a/1\tC:\\Users\\new\n"[..]), [r"a/1=C:\\Users\\new"]);
+    assert_eq!(outcome(&b"\"a/1\"\t\"x\"\n"[..]), ["a/1=x"]);
+    let with_tabs = b"a/1,\"x\ty\nu\tv\"\na/2,\"p\tq\nr\ts\"\n";
+    assert_eq!(outcome(&with_tabs[..]), [r"a/1=x\ty\nu\tv", r"a/2=p\tq\nr\ts"]);
+}
+
+#[test]
+fn only_western_text_is_taken_for_windows_1252() {
+    let excel = b"key;value\r\na;It\x92s gr\xfc\xdfe \x80\x9f\r\n";
+    let expected = ["read as Windows-1252, delimiter `;`, header in line 1", "a=It’s grüße €Ÿ"];
+    assert_eq!(outcome_with(&excel[..], &ReadingOptions::default()), expected);
+    let utf8 = ReadingOptions { encoding: Some(Encoding::Utf8), ..ReadingOptions::default() };
+    assert!(outcome_with(&excel[..], &utf8)[1].starts_with("line 2: byte 0x92 in column 5"));
+    check(&b"key,value\na,\xcc\xee\xf1\xea\xe2\xe0\n"[..], &["error: it is not UTF-8"]);
+    check(&b"key,value\na,\xc3\xa9\nb,\xe9\n"[..], &["a=é", "line 3: byte 0xe9"]);
+}
+
+#[test]
+fn a_key_column_alone_stores_the_row_as_json() {
+    let key_column = Some(Selector::Name("id".to_owned()));
+    let options = ReadingOptions { key_column, ..ReadingOptions::default() };
+    for (text, expected) in [
+        ("id,zip,city\n7,007,Rome\n", r#"7={"id":"7","zip":"007","city":"Rome"}"#),
+        (r#"[{"id": 7, "b": 1.10, "a": null}]"#, r#"7={"id":7,"b":1.10,"a":null}"#),
+        ("id,city\n7,Rome\n", "7=Rome"),
+        ("id,zip,value\n7,007,Rome\n", "7=Rome"),
+    ] {
+        assert_eq!(outcome_with(text.as_bytes(), &options)[1..], [expected]);
+    }
 }

@@ -28,7 +28,13 @@ pub fn find(sample: &[u8], options: &ReadingOptions) -> Result<Option<Dialect>, 
     if let Some((_, delimiter)) = with_header.min() {
         return Ok(Some(Dialect::new(delimiter)));
     }
-    let [tabs, semicolons, commas] = readings.each_ref().map(|rows| support(rows));
+    // Quoted cells may have any delimiter in them. Split at that one, they break RFC 4180.
+    let is_strict = |rows: &Vec<Row>| {
+        support(rows) > 0 && !rows.iter().any(|row| row.has_bare_quote || row.is_misquoted)
+    };
+    let has_strict = readings.iter().any(is_strict);
+    let votes = |rows: &Vec<Row>| if has_strict && !is_strict(rows) { 0 } else { support(rows) };
+    let [tabs, semicolons, commas] = readings.each_ref().map(votes);
     let delimiter = match tabs.max(semicolons).max(commas) {
         0 => return Ok(None),
         most if most == tabs => b'\t',

@@ -9,8 +9,9 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use csv::ByteRecord;
+use serde_json::Value;
 
-use super::rows::Row;
+use super::rows::{MISQUOTED, Row};
 use crate::storage::import::ambiguity::Ambiguity;
 use crate::storage::import::columns::{
     Choice, Column, Columns, is_key_name, is_value_name, quoted, same_name,
@@ -25,6 +26,7 @@ pub struct Layout {
     /// Line of the first row after the title.
     first_line: u64,
     header: Option<ByteRecord>,
+    pub header_line: Option<u64>,
     choice: Choice,
     /// Number of columns that may have text. More text shows a value that lacks its quotes.
     width: usize,
@@ -77,6 +79,7 @@ impl Layout {
         Ok(Layout {
             first_line: first.line,
             header: header.map(|_| first.cells.clone()),
+            header_line: header.map(|_| first.line),
             choice,
             width: if options.value_column.is_some() { usize::MAX } else { last_filled + 1 },
             is_spaced: header.is_some() && first.cells[last_filled].starts_with(b" "),
@@ -90,8 +93,8 @@ impl Layout {
     }
 
     pub fn record(&self, row: &Row) -> Result<ImportRecord, String> {
-        if let Some(defect) = row.defect() {
-            return Err(defect.to_owned());
+        if row.is_misquoted {
+            return Err(MISQUOTED.to_owned());
         }
         if let Some(extra) = row.filled().find(|index| *index >= self.width) {
             return Err(format!(
@@ -101,11 +104,27 @@ impl Layout {
             ));
         }
         let cell = |index: usize| match row.cells.get(index) {
-            Some(cell) if self.is_spaced => Ok(Bytes::copy_from_slice(cell.trim_ascii())),
-            Some(cell) => Ok(Bytes::copy_from_slice(cell)),
+            Some(cell) => Ok(Bytes::copy_from_slice(self.content(cell))),
             None => Err(format!("it ends before column {}", index + 1)),
         };
-        ImportRecord::without_lease(cell(self.choice.key)?, cell(self.choice.value)?)
+        let value = self.choice.value.map_or_else(|| Ok(self.as_json(row).into()), cell);
+        ImportRecord::without_lease(cell(self.choice.key)?, value?)
+    }
+
+    fn content<'c>(&self, cell: &'c [u8]) -> &'c [u8] {
+        if self.is_spaced { cell.trim_ascii() } else { cell }
+    }
+
+    /// Returns an object, or a list if the columns have no names. Every cell is a string, because
+    /// `007` may be a code.
+    fn as_json(&self, row: &Row) -> String {
+        let string = |cell| Value::from(String::from_utf8_lossy(self.content(cell))).to_string();
+        let cells = row.cells.iter().take(self.width).map(string);
+        let Some(header) = &self.header else {
+            return format!("[{}]", Vec::from_iter(cells).join(","));
+        };
+        let members = header.iter().map(string).zip(cells).map(|(name, cell)| name + ":" + &cell);
+        format!("{{{}}}", Vec::from_iter(members).join(","))
     }
 }
 
@@ -137,23 +156,34 @@ fn columns(rows: &[Row], are_named: bool) -> Columns {
 fn check_first_record(rows: &[Row], choice: Choice) -> Result<Option<String>, Ambiguity> {
     let [first, others @ ..] = rows else { return Ok(None) };
     let key = first.label(choice.key);
-    let value = first.label(choice.value);
-    if !could_be_name(&key) || !could_be_name(&value) {
-        return Ok(None);
-    }
-    let differs = |column: usize| {
-        others.len() > 1 && !others.iter().any(|row| could_be_name(&row.label(column)))
+    let value_column = choice.value.unwrap_or(usize::from(choice.key == 0));
+    let value = first.label(value_column);
+    let all_below = |column, is_so: fn(&str) -> bool| {
+        others.len() > 1 && others.iter().all(|row| is_so(&row.label(column)))
     };
+    let is_no_name = |label: &str| !could_be_name(label);
     let is_usual = |label: &str| is_key_name(label) || is_value_name(label);
+    let are_names = could_be_name(&key) && could_be_name(&value);
+    let are_words = !is_number(&key) && !is_number(&value);
+    let stands_out = is_usual(&key)
+        || is_usual(&value)
+        || all_below(choice.key, is_no_name)
+        || all_below(value_column, is_no_name);
     let subject = format!("line {} with {} and {}", first.line, quoted(&key), quoted(&value));
-    if is_usual(&key) || is_usual(&value) || differs(choice.key) || differs(choice.value) {
+    if are_names && stands_out || are_words && all_below(choice.key, is_number) {
         return Err(Ambiguity {
             problem: format!("{subject} may be a header or a record"),
             remedy: "choose with --header or --no-header",
         });
     }
-    let warning = format!("{subject} is loaded as a record; if it is a header, add --header");
-    Ok(Some(warning).filter(|_| !others.is_empty()))
+    let is_doubtful =
+        are_names && !others.is_empty() || are_words && all_below(value_column, is_number);
+    Ok(is_doubtful
+        .then(|| format!("{subject} is loaded as a record; if it is a header, add --header")))
+}
+
+fn is_number(label: &str) -> bool {
+    !label.is_empty() && label.chars().all(|c| c.is_ascii_digit() || "-.,".contains(c))
 }
 
 fn could_be_name(label: &str) -> bool {

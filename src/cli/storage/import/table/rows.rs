@@ -14,8 +14,10 @@ use kvraft_text::why_not_text;
 /// Number of rows that show the delimiter and the layout.
 const FIRST_ROWS: usize = 1000;
 
-const MISQUOTED: &str = "a cell begins with a quote, but does not end with one; write a quote \
-                         inside a quoted cell twice";
+pub const MISQUOTED: &str = "a cell begins with a quote, but does not end with one; write a quote \
+                             inside a quoted cell twice";
+
+const MARK: &[u8] = "\u{feff}".as_bytes();
 
 #[derive(Clone, Copy)]
 pub struct Dialect {
@@ -31,12 +33,15 @@ impl Dialect {
 }
 
 /// Row with at least one cell that is not blank.
+#[derive(Default)]
 pub struct Row {
     /// Number of its first line.
     pub line: u64,
     pub cells: ByteRecord,
     pub is_misquoted: bool,
-    why_not_text: Option<String>,
+    /// True if a cell that is not quoted has a quote, which RFC 4180 forbids.
+    pub has_bare_quote: bool,
+    pub why_not_text: Option<String>,
 }
 
 impl Row {
@@ -50,11 +55,6 @@ impl Row {
     pub fn label(&self, index: usize) -> Cow<'_, str> {
         String::from_utf8_lossy(self.cells.get(index).unwrap_or_default().trim_ascii())
     }
-
-    /// Returns the reason why the cells cannot be trusted.
-    pub fn defect(&self) -> Option<&str> {
-        self.why_not_text.as_deref().or(self.is_misquoted.then_some(MISQUOTED))
-    }
 }
 
 /// Returns the first rows of `sample`. An error only ends them: the import meets it again.
@@ -66,6 +66,7 @@ pub fn first(sample: &[u8], dialect: Dialect) -> Vec<Row> {
 pub struct Rows<R> {
     parser: csv::Reader<Recorder<R>>,
     lines: LineCounter,
+    delimiter: u8,
 }
 
 impl<R: Read> Rows<R> {
@@ -77,7 +78,8 @@ impl<R: Read> Rows<R> {
             .has_headers(false)
             .flexible(true)
             .from_reader(Recorder { input, text: Vec::new() });
-        Ok(Rows { parser, lines: LineCounter { line: 1, is_after_return: false } })
+        let lines = LineCounter { line: 1, is_after_return: false };
+        Ok(Rows { parser, lines, delimiter: dialect.delimiter })
     }
 
     /// Returns the next row that is not empty.
@@ -104,12 +106,24 @@ impl<R: Read> Rows<R> {
         self.lines.count(blank_lines);
         let line = self.lines.line;
         self.lines.count(text);
+        if let Some(text) = text.strip_prefix(MARK).filter(|rest| !rest.starts_with(MARK)) {
+            // Each of several joined files begins with a byte-order mark.
+            let row = first(text, Dialect::new(self.delimiter)).pop().unwrap_or_default();
+            return Ok(Some(Row { line, ..row }));
+        }
         let is_misquoted = !is_written_as(&cells, text);
         if is_misquoted && text.trim_ascii_end().iter().any(is_line_break) {
             // The cell has taken other rows with it, so it cannot be skipped as one bad line.
             return Err(io::Error::other(format!("line {line}: {MISQUOTED}")));
         }
-        Ok(Some(Row { line, cells, is_misquoted, why_not_text: why_not_text(text) }))
+        let has_bare_quote = has_bare_quote(&cells, text);
+        Ok(Some(Row {
+            line,
+            cells,
+            is_misquoted,
+            has_bare_quote,
+            why_not_text: why_not_text(text),
+        }))
     }
 }
 
@@ -127,6 +141,14 @@ fn is_written_as(cells: &ByteRecord, mut text: &[u8]) -> bool {
         // A delimiter or a line break follows the cell.
         text = rest.and_then(|rest| rest.get(1..)).unwrap_or_default();
         rest.is_some()
+    })
+}
+
+fn has_bare_quote(cells: &ByteRecord, mut text: &[u8]) -> bool {
+    cells.iter().any(|cell| {
+        let quoted = text.strip_prefix(b"\"").and_then(|quoted| after_quoted(cell, quoted));
+        text = quoted.or(text.get(cell.len()..)).and_then(|rest| rest.get(1..)).unwrap_or_default();
+        quoted.is_none() && cell.contains(&b'"')
     })
 }
 
