@@ -1,4 +1,4 @@
-//! Lists the pages that `lib.rs` embeds, so that a new file needs no entry in the source.
+//! Lists the pages and scenarios that `lib.rs` embeds, so that a new file needs no entry here.
 //!
 //! `pages` has symbolic links to the real files. `cargo package` follows them, so the packaged
 //! crate contains its own copies.
@@ -9,7 +9,7 @@ use std::{env, fs, io};
 
 const RUNBOOKS: &str = "pages/runbooks";
 const DOCS: &str = "pages/docs";
-const SCENARIOS: &str = "pages/scenarios.md";
+const SCENARIOS: &str = "pages/scenarios";
 const ALERTS: &str = "pages/alerts.yml";
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -20,20 +20,30 @@ fn main() -> Result<(), Box<dyn Error>> {
     let mut pages = Vec::new();
     for (book, link, directory) in [("Runbooks", RUNBOOKS, "ops/runbooks"), ("Docs", DOCS, "docs")]
     {
-        for file in markdown_files(link)? {
+        for file in files_in(link, "md")? {
             let path = format!("{directory}/{}.md", name_of(&file));
-            pages.push(page(book, &file, &path, &alerts_of(&path, &rules))?);
+            pages.push(page(&name_of(&file), book, &file, &path, &alerts_of(&path, &rules))?);
         }
     }
-    pages.push(page("Docs", Path::new(SCENARIOS), "ops/scenarios/README.md", &[])?);
-    let list = Path::new(&env::var("OUT_DIR")?).join("pages.rs");
-    Ok(fs::write(list, format!("[{}]", pages.join(",\n")))?)
+    let format = Path::new(SCENARIOS).join("README.md");
+    pages.push(page("scenarios", "Docs", &format, "ops/scenarios/README.md", &[])?);
+    let mut scenarios = Vec::new();
+    for prefix in ["", "byzantine/", "etcd/"] {
+        for file in files_in(&format!("{SCENARIOS}/{prefix}"), "toml")? {
+            let name = format!("{prefix}{}", name_of(&file));
+            scenarios.push(format!("({name:?}, {:?})", fs::read_to_string(file)?));
+        }
+    }
+    for (file, items) in [("pages.rs", pages), ("scenarios.rs", scenarios)] {
+        fs::write(Path::new(&env::var("OUT_DIR")?).join(file), format!("[{}]", items.join(",\n")))?;
+    }
+    Ok(())
 }
 
-fn markdown_files(directory: &str) -> io::Result<Vec<PathBuf>> {
+fn files_in(directory: &str, extension: &str) -> io::Result<Vec<PathBuf>> {
     let entries = fs::read_dir(directory)?.map(|entry| Ok(entry?.path()));
     let mut files = entries.collect::<io::Result<Vec<_>>>()?;
-    files.retain(|file| file.extension() == Some("md".as_ref()));
+    files.retain(|file| file.extension() == Some(extension.as_ref()));
     files.sort_by_key(|file| name_of(file));
     Ok(files)
 }
@@ -56,8 +66,7 @@ fn alerts_of<'a>(path: &str, rules: &'a str) -> Vec<&'a str> {
 }
 
 /// Returns the Rust expression for one page.
-fn page(book: &str, file: &Path, path: &str, alerts: &[&str]) -> io::Result<String> {
-    let name = name_of(file);
+fn page(name: &str, book: &str, file: &Path, path: &str, alerts: &[&str]) -> io::Result<String> {
     let markdown = fs::read_to_string(file)?;
     Ok(format!(
         "Page {{ book: Book::{book}, name: {name:?}, path: {path:?}, alerts: &{alerts:?}, \

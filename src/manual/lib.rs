@@ -19,6 +19,9 @@ const MIN_PART_BYTES: usize = 4;
 
 static PAGES: &[Page] = &include!(concat!(env!("OUT_DIR"), "/pages.rs"));
 
+/// Names and texts of the scenarios in `ops/scenarios` that need nothing but a cluster.
+pub static SCENARIOS: &[(&str, &str)] = &include!(concat!(env!("OUT_DIR"), "/scenarios.rs"));
+
 /// Collection of pages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Book {

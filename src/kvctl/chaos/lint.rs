@@ -131,9 +131,22 @@ fn read_and_warn(source: Source<'_>) -> Result<Scenario, Vec<Diagnostic>> {
     Ok(scenario)
 }
 
+/// Reads a file, or else the built-in scenario with that name.
 fn read_text(path: &Path) -> Result<String, Failure> {
-    limited::read_text(path, MAX_BYTES)
-        .map_err(|error| Failure::usage(format!("cannot read {}: {error}", path.display())))
+    let name = path.strip_prefix("ops/scenarios").unwrap_or(path).with_extension("");
+    let is_named = |known: &str| {
+        Path::new(known) == name && (path.extension().is_none() || path.starts_with("ops"))
+    };
+    match kvraft_manual::SCENARIOS.iter().find(|(known, _)| is_named(known)) {
+        Some((_, text)) if !path.exists() => Ok((*text).to_owned()),
+        _ => limited::read_text(path, MAX_BYTES).map_err(|error| {
+            let failure = Failure::usage(format!("cannot read {}: {error}", path.display()));
+            if path.exists() {
+                return failure;
+            }
+            failure.next("`kvctl chaos run --list` names the built-in scenarios")
+        }),
+    }
 }
 
 fn render_diagnostics(source: Source<'_>, mistakes: &[Diagnostic]) -> String {

@@ -54,11 +54,12 @@ use kvraft_types::NodeId;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
-  kvctl chaos run ops/scenarios/half-dead-leader.toml --up
+  kvctl chaos run --list
+  kvctl chaos run half-dead-leader --up
   kvctl chaos run ops/scenarios/paused-leader.toml --report report.html
-  kvctl chaos run ops/scenarios/byzantine/lying-leader.toml --up --consensus raft,bft
-  kvctl chaos run ops/scenarios/bridge.toml --engine etcd
-  kvctl chaos run ops/scenarios/rings.toml --up -o json | jq .expectations
+  kvctl chaos run byzantine/lying-leader --up --consensus raft,bft
+  kvctl chaos run bridge --engine etcd
+  kvctl chaos run rings --up -o json | jq .expectations
 
 Without --history and --report, both files are written to the cluster's directory (verify/…), or
 with --up to .verify/… next to the clusters. The files of the last five runs are kept.
@@ -71,11 +72,15 @@ JSON fields: schema_version, scenario, seed, verdict (valid, violation, unknown)
 began_seconds, ended_seconds; never_began: line, why; expectations: line, text, held (yes, no,
 unknown), measured; checks: name, held, detail, and known_bugs (as in kvctl verify); told: seconds,
 what; history: path, lines, xxh3; report; reason. With two algorithms: schema_version, runs:
-consensus and these fields; the exit code is that of the worse verdict.")]
+consensus and these fields; the exit code is that of the worse verdict. With --list:
+schema_version, scenarios (names).")]
 pub struct Run {
-    /// Scenario to run
-    #[arg(value_name = "FILE")]
-    pub file: PathBuf,
+    /// Scenario to run: a file, or the name of a built-in one
+    #[arg(value_name = "FILE", required = true)]
+    pub file: Option<PathBuf>,
+    /// List the built-in scenarios
+    #[arg(long, conflicts_with = "file")]
+    pub list: bool,
     /// Start a cluster for the scenario, and remove it with all its data at the end; --engine
     /// implies this
     #[arg(long, default_value_if("engine", clap::builder::ArgPredicate::IsPresent, "true"))]
@@ -104,13 +109,14 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(120);
 pub const CLOCK_ERROR_MILLIS: u64 = 5;
 
 pub fn job(command: Run) -> Job {
-    match command.up {
+    match command.up || command.list {
         true => Job::new(Needs::NoCluster, command, run).with_own_cluster(),
         false => Job::new(Needs::Session, command, run),
     }
 }
 
 async fn run(global: &Global, mut command: Run) -> CommandResult {
+    let Some(file) = command.file.clone() else { return list(global) };
     let mut interrupt = Interrupt::new()?;
     let engine = if command.up { command.engine.engine() } else { global.cluster().engine() };
     let fits_core = |scenario: &Scenario, algorithms: &[Algorithm]| {
@@ -121,7 +127,7 @@ async fn run(global: &Global, mut command: Run) -> CommandResult {
         }
         errors
     };
-    let scenario = load(&command.file, |it| fits_core(it, &command.consensus))?;
+    let scenario = load(&file, |it| fits_core(it, &command.consensus))?;
     let has_taken_flags = command.engine.add_flags(&scenario.etcd_flags);
     let needs_flags = !scenario.etcd_flags.is_empty() && !engine.supports(Feature::NodeSettings);
     if needs_flags && !has_taken_flags {
@@ -138,7 +144,7 @@ async fn run(global: &Global, mut command: Run) -> CommandResult {
         let fits = |it: &Scenario| {
             [check_cluster(it, &nodes), fits_core(it, &[status.consensus()])].concat()
         };
-        let scenario = load(&command.file, fits).map_err(|failure| failure.next(hint))?;
+        let scenario = load(&file, fits).map_err(|failure| failure.next(hint))?;
         require_lease_reads(&scenario, &directory)?;
         start::wait_until_writable(global, &supervisor, READY_TIMEOUT).await?;
         let runs = output_files::runs_directory(&directory);
@@ -157,6 +163,15 @@ async fn run(global: &Global, mut command: Run) -> CommandResult {
     let result = run_on_new_cluster(global, &command, scenario, &config, &mut interrupt).await?;
     render::print_results(global, &result)?;
     Ok(exit_code(&[result.verdict()]))
+}
+
+fn list(global: &Global) -> CommandResult {
+    let names = Vec::from_iter(kvraft_manual::SCENARIOS.iter().map(|(name, _)| *name));
+    match global.output {
+        output::Format::Json => output::json(&serde_json::json!({ "scenarios": names }))?,
+        output::Format::Table | output::Format::Name => names.iter().try_for_each(output::line)?,
+    }
+    Ok(0)
 }
 
 /// Returns the settings of a new cluster for the scenario.
