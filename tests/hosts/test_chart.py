@@ -3,6 +3,7 @@
 import json
 import subprocess
 import tempfile
+import tomllib
 import unittest
 
 import yaml
@@ -62,6 +63,19 @@ class Manifests(unittest.TestCase):
         ]:
             monitor = render(*EVERYTHING, *options)["ServiceMonitor", "kv"]
             self.assertEqual(monitor["spec"]["endpoints"][0]["interval"], interval)
+
+    def test_the_service_is_an_allowed_host_unless_the_settings_name_others(self) -> None:
+        for settings, host in [
+            ("", "kv"),
+            ("clients.max_connections = 9", "kv"),
+            ("[clients]\nmax_connections = 9\n# allowed_hosts = []", "kv"),
+            ("[clients.audit]\nfiles = 9", "kv"),
+            ('clients.allowed_hosts = ["own"]', "own"),
+            ('[clients]\nallowed_hosts = ["own"]', "own"),
+        ]:
+            config = render("--set-literal", f"settings={settings}")["ConfigMap", "kv"]
+            clients = tomllib.loads(config["data"]["settings.toml"])["clients"]
+            self.assertEqual(clients["allowed_hosts"][0], host, settings)
 
     def test_wrong_values_are_refused(self):
         for value, reason in [

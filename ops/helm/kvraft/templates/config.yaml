@@ -9,10 +9,14 @@ data:
   peers: {{ include "kvraft.peers" . }}
   cluster: found_until = 0
   settings.toml: |
-    {{- if not (contains "[clients]" .Values.settings) }}
-    clients.allowed_hosts = {{ include "kvraft.serviceNames" . }}
+    {{- $settings := .Values.settings }}
+    {{- $hosts := printf "allowed_hosts = %s" (include "kvraft.serviceNames" .) }}
+    {{- $table := `(?m)^[ \t]*\[ *clients *\].*` }}
+    {{- if not (regexMatch `(?m)^[^#\n]*allowed_hosts` $settings) }}
+    {{- $inTable := regexReplaceAllLiteral $table $settings (printf "[clients]\n%s" $hosts) }}
+    {{- $settings = regexMatch $table $settings | ternary $inTable (printf "clients.%s\n%s" $hosts $settings) }}
     {{- end }}
-    {{- .Values.settings | nindent 4 }}
+    {{- $settings | nindent 4 }}
 ---
 # Overrides the file above. It is a hook, so that a rollback does not restore an earlier deadline.
 apiVersion: v1
