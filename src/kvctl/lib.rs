@@ -38,7 +38,7 @@ use kvraft_cli::shell::{env, version};
 use kvraft_cli::storage::{compact, defrag, du, export, import, log, snapshot};
 use kvraft_cli::{Global, GlobalArguments, bench};
 
-/// Run a replicated key-value store, break it on purpose, and verify what held
+/// Run a replicated store, break it on purpose, and check which guarantees survived
 #[derive(Debug, Parser)]
 #[command(
     name = "kvctl",

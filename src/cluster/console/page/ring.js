@@ -249,6 +249,8 @@ function lagText(node, committed, letters) {
   if (!node.log) return "";
   const fitting = (long, short) => (long.length > letters ? short : long);
   if (node.unknown) return fitting(`${ageText(node.age)} old`, ageText(node.age));
+  // A follower's report may be newer than its leader's, but its commit index cannot be ahead.
+  if (node.leads) return "";
   const lag = committed - node.log.committed;
   return lag > 0 ? fitting(`${brief(lag)} behind`, `−${brief(lag)}`) : "";
 }

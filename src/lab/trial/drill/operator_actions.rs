@@ -35,7 +35,8 @@ pub fn action_from_event(event: &Event, fault: &Fault, remedy: Remedy) -> Option
             return Some(new_action(event, "leadership transferred", true));
         }
         (EventKind::FaultEnded, Cause::Healed) if is_about(event, fault.id) => {
-            return Some(new_action(event, "healed", true));
+            // In production, no single command brings a dead or frozen node back.
+            return Some(new_action(event, "healed", remedy != Remedy::Node));
         }
         _ => return None,
     };
@@ -94,7 +95,7 @@ mod tests {
             Event { fault, ..event(0, FaultEnded, cause) }
         };
         assert_eq!(of(&ended(7, Cause::Healed), Remedy::Heal), Some(true));
-        assert_eq!(of(&ended(7, Cause::Healed), Remedy::Node), Some(true));
+        assert_eq!(of(&ended(7, Cause::Healed), Remedy::Node), Some(false));
         assert_eq!(of(&ended(8, Cause::Healed), Remedy::Heal), None);
         assert_eq!(of(&ended(7, Cause::Other), Remedy::Heal), None);
     }

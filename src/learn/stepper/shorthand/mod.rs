@@ -58,6 +58,8 @@ pub fn expand(words: &[String], now: &Situation) -> Result<Vec<Words>, String> {
         }
         ("deliver" | "drop" | "duplicate" | "hold", ["all"]) => resolve(&[name], now),
         ("put", [key, value]) => resolve(&["propose", "leader", &format!("{key}={value}")], now),
+        ("write", [_, _, ..]) => resolve(&[&["propose"], arguments].concat(), now),
+        ("elect", [_]) => resolve(&[&["campaign"], arguments].concat(), now),
         ("get", [] | [_]) => resolve(&["read", "leader"], now),
         ("transfer", _) if group == "leader" => {
             resolve(&[&[name, "leader"], arguments].concat(), now)
