@@ -59,7 +59,7 @@ pub mod raft {
 
     pub mod progress {
         pub use kvraft_consensus::raft::progress::{
-            CatchUpRound as CatchingUp, CatchUpRound, InFlight, Progress, State,
+            CatchUpPass, CatchUpRound as CatchingUp, CatchUpRound, InFlight, Progress, State,
         };
     }
 

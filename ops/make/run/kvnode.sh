@@ -6,6 +6,7 @@
 [ -x "$target/release/kvctl" ] || die "the other programs are missing: run \`make up\` first"
 # The root package selects the features of `make up`, so that every crate below `node` is reused.
 cargo build --locked --package kvraft --package kvraft-kvnode "${without_jemalloc[@]}" \
-    --example kvnode --config profile.dev.package.kvraft-node.opt-level=0
+    --example kvnode-alone --config profile.dev.package.kvraft-node.opt-level=0
+ln -f "$target/debug/examples/"{kvnode-alone,kvnode}
 install_programs "$target/debug/examples" "$target/release" kvnode
 say "to run it: kvctl cluster restart"

@@ -17,7 +17,7 @@ const SSH: &str = "ssh -T -o BatchMode=yes {host} kvnode control";
 
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct RemoteArguments {
-    /// Nodes to use instead of a cluster of this machine: HOST[:PORT], with the port 2379 by
+    /// Nodes to use instead of a cluster of this machine: `HOST[:PORT]`, with the port 2379 by
     /// default [default: KVRAFT_ENDPOINTS in the environment, unless --name is given]
     #[arg(long, global = true, value_delimiter = ',', value_name = "HOST,…",
           help_heading = HEADING)]

@@ -457,7 +457,7 @@ async fn start_users(
     let operator = global.login.get()?;
     let recovery = directory.path().join(LOGIN_FILE);
     let _progress = Progress::spinner("setting up users");
-    Ok(UserTrial::start(status, operator, &recovery, seed).await.map_err(trial_failure)?)
+    UserTrial::start(status, operator, &recovery, seed).await.map_err(trial_failure)
 }
 
 /// Converts the verdict into the form that the supervisor expects. Its violations raise an alert,

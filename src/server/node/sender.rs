@@ -32,7 +32,7 @@
 //! loop passes this hint on, so that the followers of a dead leader need not wait for a timeout.
 //!
 //! If the peer has several URLs, the sender tries each of them
-//! ([`peer_connector`](super::peer_connector)) before it pauses.
+//! ([`kvraft_discovery::peer_connector`]) before it pauses.
 
 use std::cell::{Cell, RefCell};
 use std::convert::Infallible;

@@ -115,7 +115,8 @@ impl Retention {
 fn write_time(f: &mut fmt::Formatter<'_>, time: Duration) -> fmt::Result {
     let millis = time.as_millis().max(1);
     let units = [(3_600_000, "h"), (60_000, "m"), (1_000, "s")];
-    let (unit, name) = units.into_iter().find(|(unit, _)| millis % unit == 0).unwrap_or((1, "ms"));
+    let (unit, name) =
+        units.into_iter().find(|(unit, _)| millis.is_multiple_of(*unit)).unwrap_or((1, "ms"));
     write!(f, "{}{name}", millis / unit)
 }
 
