@@ -45,7 +45,7 @@ pub fn advice(global: &Global, pending: &[Pending]) -> Advice {
         let commands = [global.command("cluster down"), global.command("cluster up")];
         return Advice::new(format!("to apply {keys}, all nodes must stop together"), commands);
     }
-    Advice::run(format!("to apply {keys} without an outage"), global.command("cluster restart"))
+    Advice::run(format!("to apply {keys} node by node"), global.command("cluster restart"))
 }
 
 /// Warns about pending settings, or about a file that the nodes cannot get.

@@ -219,42 +219,48 @@ async fn run(global: &Global, command: Import) -> CommandResult {
         Some(total) => check(&cluster, &command, &file, total).await,
         None => Ok(()),
     };
-    let mut summary = ImportSummary::default();
-    let mut last = Place::Line(0);
-    let completion = async {
-        checked?;
-        let mut import = Importer {
-            progress: Progress::bytes("importing", total),
-            cluster: &cluster,
-            source: Source::start(&command, &file)?,
-            command: &command,
-            leases: LeaseMap::default(),
-            summary: &mut summary,
-            submitted: 0,
-        };
-        let completion = import.run().await;
-        last = import.source.last;
-        import.summary.skipped = import.source.skipped;
-        import.summary.leases = import.leases.granted();
-        Ok((import.submitted, completion))
+    let source = match checked.and_then(|()| Source::start(&command, &file)) {
+        Ok(source) => source,
+        Err(failure) => return fail_unwritten(global, &ImportSummary::default(), failure),
     };
-    let (submitted, completion) = completion.await.unwrap_or_else(|failure| (0, Err(failure)));
-    summary.lines = last.number();
+    let mut import = Importer {
+        progress: Progress::bytes("importing", total),
+        cluster: &cluster,
+        source,
+        command: &command,
+        leases: LeaseMap::default(),
+        summary: ImportSummary::default(),
+        submitted: 0,
+    };
+    let completion = import.run().await;
+    let Importer { mut summary, progress, leases, source, submitted, .. } = import;
+    drop(progress);
+    summary.lines = source.last.number();
+    summary.skipped = source.skipped;
+    summary.leases = leases.granted();
     summary.seconds = began.elapsed().as_secs_f64();
     summary.complete = completion.is_ok();
-    if submitted > 0 || summary.complete || global.output == Format::Json {
-        report(global, &summary, last.unit())?;
+    match completion {
+        Ok(()) => report(global, &summary, source.last.unit()).map(|()| 0),
+        Err(failure) if submitted == 0 => fail_unwritten(global, &summary, failure),
+        Err(mut failure) => {
+            report(global, &summary, source.last.unit())?;
+            failure.message += &format!(
+                "\n       loaded so far: {} up to {} (loading them again is harmless)",
+                count(summary.loaded),
+                source.last
+            );
+            Err(failure)
+        }
     }
-    completion.map(|()| 0).map_err(|mut failure| {
-        let loaded = count(summary.loaded);
-        failure.message += &match submitted {
-            0 => "\n       nothing was loaded".to_owned(),
-            _ => format!(
-                "\n       loaded so far: {loaded} up to {last} (loading them again is harmless)"
-            ),
-        };
-        failure
-    })
+}
+
+fn fail_unwritten(global: &Global, summary: &ImportSummary, mut failure: Failure) -> CommandResult {
+    if global.output == Format::Json {
+        output::json(summary)?;
+    }
+    failure.message += "\n       nothing was loaded";
+    Err(failure)
 }
 
 /// Returns the file, or standard input for `-`, and its length if it can be read twice.
@@ -332,7 +338,7 @@ struct Importer<'a> {
     command: &'a Import,
     leases: LeaseMap,
     progress: Progress,
-    summary: &'a mut ImportSummary,
+    summary: ImportSummary,
     submitted: u32,
 }
 
