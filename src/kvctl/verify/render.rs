@@ -198,12 +198,10 @@ impl TrialSummary<'_> {
         }
         let report = output::paragraph(format!("report: {}", self.output_files.report.display()));
         let end = format!("{report}\n{}", output::paragraph(self.verdict_line(&check)));
-        // The shell's prompt needs one row.
-        let rows = match terminal {
-            Some((_, rows)) if !has_room => rows.into(),
-            _ => usize::MAX,
-        };
-        screen.print(rows.saturating_sub(end.lines().count() + 1))?;
+        if let Some(size) = terminal.filter(|_| !has_room) {
+            screen.fit(size, &end);
+        }
+        screen.print()?;
         render::suggest_accepting(&check);
         render::print_hints(&check, &self.check_again());
         output::styled_line(end)
