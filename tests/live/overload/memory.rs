@@ -108,7 +108,9 @@ fn concurrent_large_puts_are_stored_or_refused() {
                 break;
             }
         }
-        let native_put = |_| small.cluster.run(&["put", "more", &"v".repeat(100_000)]);
+        // Each put has its own key, because a compaction would free an overwritten value.
+        let more = "v".repeat(100_000);
+        let native_put = |number| small.cluster.run(&["put", &format!("more/{number}"), &more]);
         let refused = (0..20).map(native_put).find(|put| put.code != 0).unwrap();
         assert!(refused.err.contains("memory limit"), "{}", refused.err);
         let revision = delete_prefix(&client, "0/").await.unwrap().header.unwrap().revision;
