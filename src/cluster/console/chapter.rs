@@ -20,7 +20,8 @@ pub fn names() -> impl Iterator<Item = &'static str> {
 /// Returns the page of a chapter.
 pub fn page(name: &str) -> Option<String> {
     let (_, source) = CHAPTERS.iter().find(|(known, _)| *known == name)?;
-    let (comment, code) = source.split_once("\n\n")?;
+    // A note for maintainers may precede the prose.
+    let (comment, code) = source[source.find("//! ")?..].split_once("\n\n")?;
     let lines: Vec<_> =
         comment.lines().map(|line| line.get("//! ".len()..).unwrap_or("")).collect();
     // The first line is the title, so the chapter's own headings move down by one level.
@@ -47,7 +48,10 @@ mod tests {
 
     #[test]
     fn a_chapter_has_its_prose_and_its_code() {
-        assert!(CHAPTERS.iter().all(|(name, _)| page(name).is_some()));
+        for name in names() {
+            let page = page(name).unwrap();
+            assert!(!page.contains("//!"), "the prose of {name} is shown as code");
+        }
         let page = page("state").unwrap();
         for part in ["<h1>Raft basics", "<h2>Rule</h2>", "<table>", "Option&lt;NodeId&gt;"] {
             assert!(page.contains(part), "{part}");
