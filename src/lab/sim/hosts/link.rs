@@ -14,6 +14,9 @@ use kvraft_replica::transport::{
 use kvraft_storage::Identity;
 use kvraft_types::{Instant, NodeId};
 
+/// Interval at which the hosts read their links and their timers.
+pub const TICK: Duration = Duration::from_millis(5);
+
 /// Message with its sender and its receiver.
 pub type Envelope<M> = (NodeId, Identity, PeerMessage<M>);
 
@@ -75,8 +78,10 @@ impl<C: SimulatedCore> Link<C> {
         }
         if lane == Class::Bulk {
             let counted = if bugs.is(HostBug::FixedDeliveryTimeout) { 0 } else { backlog };
-            let (returns, deadline) =
-                (arrives + self.policy.delay, now + delivery_timeout(counted));
+            // Each host reads a message at its next tick. The call must not return sooner than the
+            // receiver's answer to an earlier message.
+            let returns = arrives + self.policy.delay + 2 * TICK;
+            let deadline = now + delivery_timeout(counted);
             let is_large_forward = is_large_forward(&message);
             self.calls.push_back(Call { class, bytes, is_large_forward, returns, deadline });
         }

@@ -49,8 +49,8 @@ static REMOVAL: Rule = Rule {
 static LINK_USE: Rule = Rule {
     name: "use of the link",
     section: "docs/deploy.md",
-    says: "a transfer uses 80 % of its link, sends at most 1.2 times its data, causes no \
-           election, and holds up no small write on its way to the leader",
+    says: "a transfer uses 80 % of its link, sends at most 1.2 times its data, deposes no \
+           leader, and holds up no small write on its way to the leader",
 };
 
 pub fn has_hosts(schedule: &Schedule) -> bool {

@@ -51,8 +51,10 @@ impl<C: SimulatedCore> World<C> {
         self.links[leader][follower].sent_bytes = 0;
         self.put(leader, "large".into(), vec![7; LARGE_BYTES].into())?;
         self.expect_transfer((leader, follower), LARGE_BYTES, (rate, delay))?;
-        self.run(SECOND, |_| false)?;
-        self.write_through((leader, follower), (rate, delay))
+        // The large value may have caused a handover, which follows its commit.
+        self.run(3 * SECOND, |_| false)?;
+        let leader = self.expect_healthy("a large write")?;
+        self.write_through((leader, (leader + 1) % self.hosts.len()), (rate, delay))
     }
 
     /// Writes a large value through `follower` as a client does that retries often. A small write

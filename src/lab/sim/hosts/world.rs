@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::host::{Host, Log};
-use super::link::Link;
+use super::link::{Link, TICK};
 use super::{ONE_HISTORY, REPLACEMENT};
 use crate::properties::{PropertyResult, freshness, progress, soundness};
 use crate::trace::Trace;
@@ -17,8 +17,6 @@ use kvraft_protocol::{AdminResult, Request, Response};
 use kvraft_replica::{Event, Output};
 use kvraft_storage::Identity;
 use kvraft_types::{Instant, LogIndex, Random, RequestId, Revision};
-
-const TICK: Duration = Duration::from_millis(5);
 
 /// Time for which two generations may serve although they reach each other.
 const MAX_OVERLAP: Duration = Duration::from_secs(3);
