@@ -82,7 +82,7 @@ def test_each_method_injects_its_fault():
 
 def test_a_wrong_setting_is_explained():
     with pytest.raises(KvctlError, match="did you mean `timings.heartbeat_millis`"):
-        Cluster(settings={"timings.heartbeat": 20})
+        Cluster(settings={"timings.heartbeat_ms": 20})
 
 
 def test_the_programs_are_found_after_an_installation_into_a_target_directory(tmp_path):
