@@ -72,7 +72,8 @@ class Packages(HostsTest):
         machine = Machine(name, self.directory / f"{name}.log")
         self.addCleanup(machine.close)
         machine.boot()
-        run("cp", "-r", package("*.deb"), self.directory / "pki/tls" / name, machine.root / "root")
+        run("cp", package("*.deb"), machine.root / "root")
+        run("cp", "-r", self.directory / "pki/tls" / name, machine.root / "root/kvraft-tls")
         manual = (ROOT / "docs/deploy.md").read_text()
         machine.shell(manual.split("On each host, as root:\n\n")[1].split("\n\n")[0])
         return machine
