@@ -16,7 +16,7 @@ pub struct Terminal {
 impl Terminal {
     /// Runs `kvctl` in a new terminal, with these `arguments` and `environment` variables.
     pub fn run(home: &Home, arguments: &str, environment: &str) -> Terminal {
-        // The last words take one row, as a shell's prompt does.
+        // Without a newline, the exit code takes one row, as a shell's prompt does.
         let line = format!("{environment} kvctl {arguments}; printf 'ended with %s' $?; sleep 600");
         Terminal::start(home, &line)
     }

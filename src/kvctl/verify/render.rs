@@ -198,7 +198,7 @@ impl TrialSummary<'_> {
         }
         let report = output::paragraph(format!("report: {}", self.output_files.report.display()));
         let end = format!("{report}\n{}", output::paragraph(self.verdict_line(&check)));
-        if let Some(size) = terminal.filter(|_| !has_room) {
+        if !has_room && let Some(size) = terminal {
             screen.fit(size, &end);
         }
         screen.print()?;

@@ -58,7 +58,7 @@ fn faults_of(kind: &str) -> &'static [&'static str] {
 
 fn allowance(fault: &str) -> Option<Allowance> {
     match fault {
-        _ if fault.starts_with("disk full") => Some(Allowance::NeedsAWrite),
+        "disk full leader" | "disk full followers" | "disk full 5" => Some(Allowance::NeedsAWrite),
         "disk write-errors minority" | "disk sync-error leader" => Some(Allowance::NeedsAWrite),
         "crash-loop minority --every 200ms" => Some(Allowance::Flaps),
         _ => None,
