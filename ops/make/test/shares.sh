@@ -44,20 +44,31 @@ in_share() {
 failed=()
 not_run=()
 
-# attempt NAME COMMAND...: runs a step, and leaves its failure to `summarize`.
+# excerpt LOG: prints the last lines, which name the failed tests, and the first panic.
+excerpt() {
+    {
+        tail -n 6 "$1"
+        grep --text --max-count=1 --after-context=6 'panicked at' "$1" || true
+    } | cut -c 1-400 | sed 's/^/    /'
+}
+
+# attempt NAME COMMAND...: runs a step, and leaves its failure to `summarize`. The later steps print
+# thousands of lines, so the summary repeats the cause.
 attempt() {
-    local name=$1 began=$SECONDS code=0 reason
+    local name=$1 began=$SECONDS code=0 reason log
     shift
     reason=$(mktemp)
+    log=$(mktemp)
     say "$name"
-    REASON_FILE=$reason "$@" || code=$?
+    # After Ctrl-C, the step still prints while it cleans up.
+    REASON_FILE=$reason "$@" 2>&1 | tee --ignore-interrupts "$log" || code=$?
     say "$name: $((SECONDS - began)) s"
     if [ -s "$reason" ]; then
         not_run+=("$name: $(head -n 1 "$reason")")
     elif [ "$code" != 0 ]; then
-        failed+=("$name")
+        failed+=("$name"$'\n'"$(excerpt "$log")")
     fi
-    rm "$reason"
+    rm "$reason" "$log"
 }
 
 attempt_targets() {
