@@ -1,13 +1,19 @@
 //! `kvctl chaos test` with signals and a taken port. `tests/scripts/chaos` has its other tests.
 
 use std::fs;
+use std::path::Path;
 
 use nix::sys::signal::Signal;
 
-use crate::support::{Background, Home, wait_until};
+use crate::support::{Background, Home, plain_directory, wait_until};
 use kvraft_process::Identity;
 
 const HEAD: &str = "name = 't'\nteaches = 't'\nnodes = 1\nlasts = '1m'\nclients = ['app']\n";
+
+fn is_without_clusters(directory: &Path) -> bool {
+    let mut names = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().file_name());
+    names.all(|name| !name.to_string_lossy().starts_with("kvraft-run-"))
+}
 
 #[test]
 fn a_taken_port_is_reported_as_that() {
@@ -28,6 +34,8 @@ fn no_service_stays_paused_after_an_interrupted_or_killed_test() {
         let script = "if [ -e second ]; then sleep 300; fi; kvctl lease grant 60; touch second";
         let mut command = home.command("chaos test --scenario s.toml --junit out.xml");
         command.args(["--service", service, "--", "sh", "-c", script]).current_dir(home.path());
+        let clusters = plain_directory();
+        command.env("TMPDIR", clusters.path());
         let child = Background::start(command);
         let service = || {
             let pid = fs::read_to_string(home.path().join("pid")).ok()?;
@@ -39,6 +47,7 @@ fn no_service_stays_paused_after_an_interrupted_or_killed_test() {
         wait_until("the service is left", || service().is_none());
         let junit = fs::read_to_string(home.path().join("out.xml")).unwrap();
         assert_eq!(junit.contains("without faults"), signal == Signal::SIGINT);
+        wait_until("a cluster is left", || is_without_clusters(clusters.path()));
     }
 }
 
@@ -46,17 +55,18 @@ fn no_service_stays_paused_after_an_interrupted_or_killed_test() {
 fn no_descendant_outlives_an_interrupted_or_killed_test() {
     for signal in [Signal::SIGINT, Signal::SIGKILL] {
         let home = Home::new();
-        let daemon = "trap '' TERM; echo $$ $KVRAFT_HOME >new; mv new started; exec sleep 300";
+        let daemon = "trap '' TERM; echo $$ >new; mv new started; exec sleep 300";
         let mut command = home.command("chaos test -n 1 -- sh -c");
         command.args(["(setsid sh -c \"$0\" &); sleep 300", daemon]).current_dir(home.path());
+        let clusters = plain_directory();
+        command.env("TMPDIR", clusters.path());
         let child = Background::start(command);
         let file = home.path().join("started");
         wait_until("the command does not start", || file.exists());
-        let text = fs::read_to_string(file).unwrap();
-        let (pid, directory) = text.trim().split_once(' ').unwrap();
-        let is_clean = || {
-            Identity::of(pid.parse().unwrap()).unwrap().is_none() && !fs::exists(directory).unwrap()
-        };
+        let pid = fs::read_to_string(file).unwrap().trim().parse().unwrap();
+        let is_clean =
+            || Identity::of(pid).unwrap().is_none() && is_without_clusters(clusters.path());
+        assert!(!is_without_clusters(clusters.path()));
         child.signal(signal);
         let code = child.wait_for_exit().code;
         assert!(signal == Signal::SIGKILL || (code == 130 && is_clean()));
