@@ -6,6 +6,9 @@ use std::process::Command;
 use std::sync::Mutex;
 
 use kvraft::config::NodeConfig;
+use kvraft_process::{Identity, running};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use tokio::net::TcpSocket;
 
 use crate::support::programs::KVNODE;
@@ -43,10 +46,30 @@ fn put_before_accident(cluster: &TestCluster, key: &str, script: &str) {
     shell(cluster, "rm -rf old; cp -a default/nodes old");
     cluster.ok(&["put", key, "kept"]);
     let in_node = format!("OLD=$PWD/old/${{NODE##*/}}; cd $NODE; {script}");
-    // On a busy machine, a node could react before the script has ended.
+    // On a busy machine, a node could react before the script has ended. For etcd, its sidecar
+    // reacts, which `node pause` leaves running.
     cluster.ok("node pause all");
+    let watchers = kvnode_processes(cluster);
+    signal_all(&watchers, Signal::SIGSTOP);
+    wait_until("a kvnode is not paused", || watchers.iter().all(Identity::is_stopped));
     shell(cluster, &format!("for NODE in $PWD/default/nodes/*; do ({in_node}); done"));
     cluster.ok("node resume all");
+    signal_all(&watchers, Signal::SIGCONT);
+}
+
+fn kvnode_processes(cluster: &TestCluster) -> Vec<Identity> {
+    let directories = fs::read_dir(cluster.path().join("default/nodes")).unwrap();
+    let configs = directories.map(|entry| entry.unwrap().path().join("node.toml"));
+    let found = Vec::from_iter(configs.flat_map(|config| running("kvnode", &config).unwrap()));
+    assert!(!found.is_empty());
+    found
+}
+
+fn signal_all(processes: &[Identity], signal: Signal) {
+    for process in processes {
+        // A resumed node may have exited already.
+        let _ = kill(Pid::from_raw(process.pid as i32), signal);
+    }
 }
 
 fn wait_for_restarts(cluster: &TestCluster, restarts: u64) {
