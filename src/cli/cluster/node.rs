@@ -1,5 +1,7 @@
 //! `kvctl node`: actions on nodes, selected by ID or role.
 
+use std::collections::BTreeSet;
+
 use serde::Serialize;
 
 use crate::common::follower;
@@ -8,7 +10,7 @@ use crate::failure::{Cause, CommandResult, Failure};
 use crate::output::{self, Format, Progress, WAITING_FOR_LEADER};
 use crate::{Global, cluster};
 use kvraft_chaos as chaos;
-use kvraft_control::{Action, RequestError, State, SupervisorClient, requests};
+use kvraft_control::{Action, ClusterStatus, RequestError, State, SupervisorClient, requests};
 use kvraft_supervisor::launch;
 use kvraft_types::NodeId;
 
@@ -24,6 +26,7 @@ Examples:
   kvctl node resume 3
 
 Nodes are named as for kvctl chaos: by ID, or leader, follower, followers, majority, minority, all.
+The commands kill, pause and resume skip the nodes of a group that are down.
 
 JSON fields: schema_version, action, nodes (IDs of the affected nodes)")]
 pub enum Node {
@@ -106,7 +109,7 @@ async fn run(global: &Global, command: Node) -> CommandResult {
         cluster::restart::warn_about_edits(global).await;
     }
     let mut nodes = Vec::new();
-    let mut selected = resolve(&supervisor, &selectors).await?;
+    let mut selected = resolve(&supervisor, action, &selectors).await?;
     if action == Action::Restart && selected.len() > 1 {
         let ids = distinct_ids(&supervisor, std::mem::take(&mut selected)).await?;
         nodes = cluster::restart::restart_nodes(global, &supervisor, ids, targets.yes).await?;
@@ -175,6 +178,7 @@ async fn find_unknown_node(
 /// action, because the leader may change with each one.
 async fn resolve(
     supervisor: &SupervisorClient,
+    action: Action,
     selectors: &[chaos::NodeSelector],
 ) -> Result<Vec<Option<NodeId>>, Failure> {
     use chaos::NodeSelector::{All, Leader, Node};
@@ -189,15 +193,30 @@ async fn resolve(
         match selector {
             Leader => nodes.push(None),
             Node(id) => nodes.push(Some(*id)),
-            role => nodes.extend(
-                chaos::select_nodes(&view, &[*role], model)
-                    .map_err(Failure::failed)?
-                    .into_iter()
-                    .map(Some),
-            ),
+            role => {
+                let group = chaos::select_nodes(&view, &[*role], model).map_err(Failure::failed)?;
+                nodes.extend(skip_down_nodes(&status, action, group).into_iter().map(Some));
+            }
         }
     }
     Ok(nodes)
+}
+
+/// A node without a process refuses a signal, which would end the command before the rest of the
+/// group. If the whole group is down, that refusal is the right answer.
+fn skip_down_nodes(
+    status: &ClusterStatus,
+    action: Action,
+    mut group: BTreeSet<NodeId>,
+) -> BTreeSet<NodeId> {
+    let is_down = |id: &NodeId| status.node(*id).is_some_and(|node| node.pid.is_none());
+    let is_signal = matches!(action, Action::Kill | Action::Pause | Action::Resume);
+    if is_signal && !group.iter().all(is_down) {
+        for id in group.extract_if(.., is_down) {
+            output::note(format!("node {id} is skipped, because it is down"));
+        }
+    }
+    group
 }
 
 /// Replaces the leader by its ID, and keeps each node once.
