@@ -6,6 +6,8 @@
 use std::io::ErrorKind::NotFound;
 use std::path::PathBuf;
 
+use nix::errno::Errno;
+use nix::sys::resource::{Resource, getrlimit};
 use procfs::process::{LimitValue, Process};
 use procfs::{ProcError, ProcResult};
 
@@ -33,6 +35,15 @@ pub enum ProcessStatsError {
     Read { path: PathBuf, source: std::io::Error },
     #[error("{path} lacks {what}; is this Linux?", path = path.display())]
     Malformed { path: PathBuf, what: &'static str },
+}
+
+impl ProcessStatsError {
+    /// Returns this process's limit of open files, if the read failed because it has reached it.
+    pub(crate) fn reached_fd_limit(&self) -> Option<u64> {
+        let ProcessStatsError::Read { source, .. } = self else { return None };
+        let (limit, _) = getrlimit(Resource::RLIMIT_NOFILE).ok()?;
+        (source.raw_os_error() == Some(Errno::EMFILE as i32)).then_some(limit)
+    }
 }
 
 impl ProcessStats {
@@ -69,6 +80,7 @@ impl ProcessStats {
         read().map_err(|error| match error {
             ProcError::NotFound(_) => ProcessStatsError::Read { path, source: NotFound.into() },
             ProcError::Incomplete(_) => ProcessStatsError::Malformed { path, what: "a field" },
+            ProcError::Io(source, _) => ProcessStatsError::Read { path, source },
             other => ProcessStatsError::Read { path, source: std::io::Error::other(other) },
         })
     }

@@ -339,14 +339,18 @@ impl ProcessMetrics {
         })
     }
 
-    /// Updates the metrics from the kernel's statistics. If those cannot be read, for example
-    /// because no file descriptor is free, the old values stay: a partly stale scrape is better
-    /// than none.
+    /// Updates the metrics from the kernel's statistics. If those cannot be read, the old values
+    /// stay: a partly stale scrape is better than none.
     fn refresh(&self) {
         let stats = match ProcessStats::of_self() {
             Ok(stats) => stats,
             Err(error) => {
                 tracing::warn!(target: LOG_TARGET, %error, "cannot refresh the process metrics");
+                // An old count would silence the alert when no descriptor is left.
+                if let Some(limit) = error.reached_fd_limit() {
+                    self.open_fds.set(as_gauge(limit));
+                    self.max_fds.set(limit as f64);
+                }
                 return;
             }
         };

@@ -4,6 +4,7 @@ use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
 use kvraft::client::{Client, Options};
+use kvraft::observe::ProcessStats;
 use tokio::task::{spawn_blocking, spawn_local};
 
 use super::alert;
@@ -52,8 +53,11 @@ fn running_out_of_file_descriptors_fires_an_alert() {
     assert_eq!(began.code, 0, "{}", began.err);
     let prometheus = Prometheus::attach(&cluster);
     let socket = cluster.node_directory(1).join("client.sock");
-    let crowd: Vec<_> =
-        (0..32).map(|_| crate::support::at_socket(&socket, UnixStream::connect).unwrap()).collect();
+    let pid = cluster.json("cluster status")["nodes"][0]["pid"].as_u64().unwrap();
+    let open = ProcessStats::of_process(pid as u32).unwrap().open_fds;
+    // Two free descriptors are enough to accept a scrape, but not to read `/proc` for it.
+    let connect = |_| crate::support::at_socket(&socket, UnixStream::connect).unwrap();
+    let crowd: Vec<_> = (open..62).map(connect).collect();
     prometheus.wait_for_alerts(&[alert::FileDescriptors]);
     drop(crowd);
     prometheus.wait_until_clear();
