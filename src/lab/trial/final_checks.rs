@@ -127,8 +127,12 @@ pub async fn run_final_checks(
         *check = TrialCheck::new(check.name, Err(obstacles::timeout(&check.detail, &seen)));
     }
     let mut compared = compare(supervisor, &connector, &omitted, &interference).await;
-    // The transaction below would conceal an earlier difference, or race with another client.
-    if let Some(objects) = objects.filter(|_| compared.as_ref().is_ok_and(|it| it.is_quiet)) {
+    // The transaction below would conceal an earlier difference, or race with other writes: those
+    // of another client, or old ones that an obstacle holds back.
+    if let Some(objects) = objects
+        && compared.as_ref().is_ok_and(|equal| equal.is_quiet)
+        && interference().await.is_empty()
+    {
         let again = compare(supervisor, &connector, &omitted, &interference);
         compared = match objects.fail_on_compacted_read(again).await {
             Some(Err(Unmet::Broken(how))) => {
