@@ -82,14 +82,15 @@ impl Rig {
     /// remedy that is no command.
     pub fn compare(&self, case: &str, allowance: Option<Allowance>, by_hand: impl FnOnce()) {
         let began = Instant::now();
+        let flaps = allowance == Some(Allowance::Flaps);
         let idle_status = (self.load == Load::Idle).then(|| {
             wait_until("the time stands still", || began.elapsed() > LIMIT);
-            self.cluster.status()
+            self.sample_status(case, flaps)
         });
         // False alarms take time to appear too. A sample only looks for agreement.
         let until = if self.prometheus.is_some() { began + LIMIT } else { began };
         let witness = Witness::start(&self.endpoints);
-        let Settled { status, served, delay } = self.settle(case, &witness, until);
+        let Settled { status, served, delay } = self.settle(case, &witness, until, flaps);
         let mut notes = String::new();
         if let Some(idle) = idle_status.filter(|idle| !agrees(idle, served)) {
             notes += match allowance {
@@ -98,7 +99,6 @@ impl Rig {
                 _ => panic!("{case}: clients get {served:?}, but while idle: {idle:#}"),
             };
         }
-        let flaps = allowance == Some(Allowance::Flaps);
         if flaps {
             notes += "; flaps";
         } else {
@@ -117,13 +117,23 @@ impl Rig {
         self.report(case, &format!("{served:?} | {health} | {times}{notes} | {pages}"));
     }
 
+    /// A node that flaps is healthy for a moment before each kill, so its status is that of its
+    /// next outage.
+    fn sample_status(&self, case: &str, flaps: bool) -> Value {
+        let look = || {
+            let status = self.cluster.status();
+            if flaps && status["health"] == "ready" { Err(status) } else { Ok(status) }
+        };
+        wait_at_most(LIMIT, look).unwrap_or_else(|status| panic!("{case}: no outage: {status:#}"))
+    }
+
     /// Waits until the client has had the same result twice, the health agrees with it, and `until`
     /// has passed. Fails if the health disagrees for too long.
-    fn settle(&self, case: &str, witness: &Witness, until: Instant) -> Settled {
+    fn settle(&self, case: &str, witness: &Witness, until: Instant, flaps: bool) -> Settled {
         let mut last_wrong = None;
         wait_for(|| {
             let asked = Instant::now();
-            let status = self.cluster.status();
+            let status = self.sample_status(case, flaps);
             let truth = witness.truth().ok_or(format!("{case}: the client has no result"))?;
             let served = truth.served;
             if !agrees(&status, served) {
@@ -229,7 +239,8 @@ impl Rig {
         let witness = Witness::start(&self.endpoints);
         let case = format!("after {commands:?} for {case}");
         let delay = wait_for(|| {
-            let Settled { status, served, delay } = self.settle(&case, &witness, Instant::now());
+            let Settled { status, served, delay } =
+                self.settle(&case, &witness, Instant::now(), false);
             let is_repaired = served == Served::All && status["health"] == "ready";
             is_repaired.then_some(delay).ok_or(format!("{case}: {served:?}: {status:#}"))
         });
