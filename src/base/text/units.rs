@@ -104,6 +104,9 @@ pub fn parse_size(text: &str) -> Result<usize, String> {
     let invalid =
         || format!("`{text}` is not a valid size: write `256`, `4KiB`, `1.5MiB` or `1GiB`");
     let (number, unit, rest) = quantity(text).ok_or_else(invalid)?;
+    if unit.starts_with(char::is_uppercase) && unit.ends_with('b') {
+        return Err(format!("`{text}` may mean bits or bytes: write `B` for bytes, as in `10MB`"));
+    }
     let factor = match unit.to_ascii_lowercase().as_str() {
         "" | "b" | "byte" | "bytes" => 1,
         "kb" => 1_000,
@@ -121,18 +124,19 @@ pub fn parse_size(text: &str) -> Result<usize, String> {
     bytes.and_then(|bytes| usize::try_from(bytes).ok()).ok_or_else(invalid)
 }
 
-/// Parses a rate in bytes per second: a size, optionally followed by `/s`, as kvctl prints it.
-/// The units of tc(8) work too: `1mbit` is a million bits, and `1mbps` a million bytes.
+/// Parses a rate in bytes per second: a size with `B` or `bit` or without a unit, optionally
+/// followed by `/s`. Other units are refused, because tools disagree about them: `1mbps` counts
+/// bytes in tc(8), and bits nearly everywhere else.
 pub fn parse_rate(text: &str) -> Result<usize, String> {
-    let amount = text.strip_suffix("/s").unwrap_or(text).to_ascii_lowercase();
-    let bytes = if let Some(bits) = amount.strip_suffix("bit") {
-        parse_size(&format!("{bits}b")).map(|bits| bits.div_ceil(8))
-    } else if let Some(bytes) = amount.strip_suffix("bps") {
-        parse_size(&format!("{bytes}b"))
+    let amount = text.strip_suffix("/s").unwrap_or(text);
+    let bytes = if let Some(bits) = amount.to_ascii_lowercase().strip_suffix("bit") {
+        parse_size(&format!("{bits}B")).ok().map(|bits| bits.div_ceil(8))
     } else {
-        parse_size(&amount)
+        parse_size(amount).ok().filter(|_| amount.ends_with(|c: char| c == 'B' || c.is_numeric()))
     };
-    bytes.map_err(|_| format!("`{text}` is not a valid rate: write `64KiB`, `1MB` or `1mbit`"))
+    bytes.ok_or_else(|| {
+        format!("`{text}` is not a valid rate: write bytes as `64KiB` or `1MB`, or bits as `1mbit`")
+    })
 }
 
 /// Parses a fraction between 0 and 1: `5%` or `0.05`.
@@ -261,8 +265,17 @@ mod tests {
             assert!(parse_size(text).is_err(), "{text}");
         }
         assert_eq!(parse_rate("65536 B/s"), parse_rate("64KiB"));
-        let of_tc = ["1mbit", "1Mbit/s", "1kibit", "800bit", "2kbps", "1bit"].map(parse_rate);
-        assert_eq!(of_tc, [125_000, 125_000, 128, 100, 2_000, 1].map(Ok));
+        let of_tc = ["1mbit", "1Mbit/s", "1kibit", "800bit", "1bit"].map(parse_rate);
+        assert_eq!(of_tc, [125_000, 125_000, 128, 100, 1].map(Ok));
+    }
+
+    #[test]
+    fn a_unit_that_may_mean_bits_or_bytes_is_refused() {
+        for text in ["10Mb/s", "10mb/s", "10Mb", "10Mbps", "10mbps", "10Mib/s", "10M"] {
+            assert!(parse_rate(text).is_err(), "{text}");
+        }
+        assert!(parse_size("10Mb").is_err() && parse_size("1Gib").is_err());
+        assert_eq!(parse_size("10mb"), parse_rate("10MB/s"));
     }
 
     proptest! {

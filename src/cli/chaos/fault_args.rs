@@ -34,7 +34,6 @@ pub struct FaultArgs {
     pub options: FaultOptions,
     /// Nodes that must be members, each with the argument that names it.
     pub mentions: Vec<(SpannedSelector, String)>,
-    pub warnings: Vec<String>,
     matches: ArgMatches,
 }
 
@@ -141,8 +140,7 @@ fn parse_below(
     });
     let options = FaultOptions::from_arg_matches(matches)?;
     let mentions = mentions.collect();
-    let warnings = values.selectors.warnings.iter().map(|it| it.what.clone()).collect();
-    Ok(FaultArgs { spec, options, mentions, warnings, matches: ArgMatches::default() })
+    Ok(FaultArgs { spec, options, mentions, matches: ArgMatches::default() })
 }
 
 impl FromArgMatches for FaultArgs {

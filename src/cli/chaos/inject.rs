@@ -32,8 +32,7 @@ async fn run(global: &Global, command: FaultArgs) -> CommandResult {
     let command = resolve_follower(&supervisor, command).await?;
     let status = supervisor.status().await?;
     let members = status.nodes.iter().map(|node| node.node).collect();
-    let FaultArgs { spec, options, mentions, warnings, .. } = command;
-    warnings.iter().for_each(output::warn);
+    let FaultArgs { spec, options, mentions, .. } = command;
     let known = mentions.iter().try_for_each(|(node, text)| node.check(text, &members));
     known.map_err(|error| Failure::usage(error.to_string()))?;
     let FaultOptions { lasts, flap, by, yes } = options;

@@ -64,7 +64,7 @@ fn run(global: &Global, command: &Lint) -> CommandResult {
         let name = path.display().to_string();
         let text = read_text(path)?;
         let source = Source { name: &name, text: &text };
-        let read = read_and_warn(source);
+        let read = read(source);
         let unsupported = read.as_ref().map(unsupported_steps).unwrap_or_default();
         let (scenario, mistakes) = match read {
             Ok(scenario) => (Some(scenario.name), Vec::new()),
@@ -115,20 +115,11 @@ pub fn load(
         Failure::usage(format!("{name} cannot be run\n{}", render_diagnostics(source, mistakes)))
             .next(Command::manual("scenarios").to_string())
     };
-    let scenario = read_and_warn(source).map_err(|mistakes| refuse(&mistakes))?;
+    let scenario = read(source).map_err(|mistakes| refuse(&mistakes))?;
     match refusals(&scenario).as_slice() {
         [] => Ok(scenario),
         mistakes => Err(refuse(mistakes)),
     }
-}
-
-fn read_and_warn(source: Source<'_>) -> Result<Scenario, Vec<Diagnostic>> {
-    let scenario = read(source)?;
-    for warning in &scenario.warnings {
-        let line = source.place(warning.at.start).line;
-        output::warn(format!("{}:{line}: {}", source.name, warning.what));
-    }
-    Ok(scenario)
 }
 
 /// Reads a file, or else the built-in scenario with that name.

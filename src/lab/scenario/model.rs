@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use super::action::{AdminStep, StepAction};
 use super::command_line::{CommandLine, Mentions};
-use super::diagnostic::Diagnostic;
 use super::expectation::Expectation;
 use super::program::CallCondition;
 use super::spanned::SpannedText;
@@ -44,8 +43,6 @@ pub struct Scenario {
     pub test: Option<String>,
     /// Service that makes its first write before the others start, and so wins their election.
     pub starts_first: Option<String>,
-    /// Words of the file that may not mean what their author thinks.
-    pub warnings: Vec<Diagnostic>,
 }
 
 /// Workload of the clients.

@@ -109,7 +109,6 @@ fn parse_scenario<'t>(
         workloads,
         test,
         starts_first,
-        warnings: reader.warnings,
     }
 }
 

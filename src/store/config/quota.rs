@@ -99,7 +99,8 @@ impl Visitor<'_> for NumberOrText {
     }
 
     fn visit_str<E: Error>(self, text: &str) -> Result<Quota, E> {
-        text.parse().map_err(E::custom)
+        // Stored files may have a unit such as `Gb`, which counts bytes there.
+        text.replace('b', "B").parse().map_err(E::custom)
     }
 
     fn visit_u64<E: Error>(self, bytes: u64) -> Result<Quota, E> {

@@ -5,8 +5,8 @@
 //! ```
 //!
 //! A form has the effect that tc-netem(8) describes, or it is refused with the nearest option. No
-//! word is ignored, because a fault that differs from the request would mislead its user. The
-//! exceptions are numbers without a unit: they keep their released meaning, with a warning.
+//! word is ignored, because a fault that differs from the request would mislead its user.
+//! Numbers need their unit: `loss 1` is 1% to netem, and a share of 100% elsewhere in kvctl.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -36,14 +36,13 @@ pub(super) fn parse<'t>(
     value: SpannedText<'t>,
     more: Option<SpannedText<'t>>,
     options: Policy,
-    warnings: &mut Vec<Diagnostic>,
 ) -> Result<Policy, Diagnostic> {
     let words = [value].into_iter().chain(more.into_iter().flat_map(SpannedText::split));
     let words: VecDeque<_> = words.collect();
     if let Some(sign) = words.iter().find(|word| word.text == "%") {
         return Err(sign.error("`%` must follow its number without a space, as in `5%`"));
     }
-    let mut parser = Parser { words, policy: options, seen: BTreeSet::new(), warnings };
+    let mut parser = Parser { words, policy: options, seen: BTreeSet::new() };
     parser.clause(command, value)?;
     while let Some(keyword) = parser.words.pop_front() {
         parser.clause(clause_of(keyword)?, keyword)?;
@@ -81,14 +80,13 @@ fn clause_of(keyword: SpannedText<'_>) -> Result<Clause, Diagnostic> {
 pub(super) const CORRUPT: &str =
     "TCP's checksum turns a corrupted packet into a lost one: use `loss` with the same share";
 
-struct Parser<'t, 'w> {
+struct Parser<'t> {
     words: VecDeque<SpannedText<'t>>,
     policy: Policy,
     seen: BTreeSet<Clause>,
-    warnings: &'w mut Vec<Diagnostic>,
 }
 
-impl<'t> Parser<'t, '_> {
+impl<'t> Parser<'t> {
     fn clause(&mut self, clause: Clause, keyword: SpannedText<'t>) -> Result<(), Diagnostic> {
         if !self.seen.insert(clause) {
             return Err(keyword.error(format!("`{}` is given twice", keyword.text)));
@@ -105,11 +103,11 @@ impl<'t> Parser<'t, '_> {
             }
             Clause::Loss => self.loss(value),
             Clause::Duplicate => {
-                self.policy.duplicate = self.share(value)?;
+                self.policy.duplicate = percentage(value)?;
                 self.refuse_correlation("omit it, or use `--flap 1s/1s` for bursts")
             }
             Clause::Reorder => {
-                self.policy.reorder = self.share(value)?;
+                self.policy.reorder = percentage(value)?;
                 self.refuse_correlation("omit it, or use `--flap 1s/1s` for bursts")
             }
             Clause::Rate => self.rate(value),
@@ -129,23 +127,6 @@ impl<'t> Parser<'t, '_> {
         self.words.pop_front_if(|word| is_number(word.text))
     }
 
-    /// Parses a share. Without its sign, `1` is 1% to netem and 100% to us, so only the value of
-    /// the command itself may lack the sign.
-    fn share(&mut self, value: SpannedText<'t>) -> Result<f64, Diagnostic> {
-        if self.seen.len() > 1 || value.text.ends_with('%') {
-            return percentage(value);
-        }
-        let share = value.parse(parse_fraction)?;
-        if share > 0.0 {
-            let ours = percent(share);
-            self.warnings.push(value.error(format!(
-                "`{}` means {ours}% here, but {share}% to netem: write `{ours}%` or `{share}%`",
-                value.text
-            )));
-        }
-        Ok(share)
-    }
-
     fn delay(&mut self, value: SpannedText<'t>) -> Result<(), Diagnostic> {
         self.policy.delay = value.parse(parse_duration)?;
         let Some(jitter) = self.number() else { return Ok(()) };
@@ -160,11 +141,9 @@ impl<'t> Parser<'t, '_> {
         self.policy.loss = match value.text {
             "random" => percentage(self.value_after(value)?)?,
             "gemodel" | "state" => return Err(self.refuse_loss_model(value)),
-            _ => self.share(value)?,
+            _ => percentage(value)?,
         };
-        // A line with a correlation was written for netem, where a bare number is in per cent.
-        let meant = value.text.parse().unwrap_or(percent(self.policy.loss));
-        let nearest = format!("use `loss {meant}% --burst 3` for bursts");
+        let nearest = format!("use `loss {}% --burst 3` for bursts", percent(self.policy.loss));
         self.refuse_correlation(&nearest)
     }
 
@@ -188,10 +167,10 @@ impl<'t> Parser<'t, '_> {
         if let Ok(number) = value.text.parse::<f64>()
             && number > 0.0
         {
-            self.warnings.push(value.error(format!(
-                "`{number}` means bytes a second here, but bits to netem: write `{number}B` or \
-                 `{number}bit`"
-            )));
+            let why = "may mean bytes or bits a second";
+            return Err(
+                value.error(format!("`{number}` {why}: write `{number}B` or `{number}bit`"))
+            );
         }
         match self.number() {
             Some(overhead) => {
@@ -254,30 +233,16 @@ mod tests {
     use super::*;
 
     fn policy(line: &str) -> Result<Policy, String> {
-        parse_line(line, &mut Vec::new()).map_err(|it| it.what)
-    }
-
-    fn parse_line(line: &str, warnings: &mut Vec<Diagnostic>) -> Result<Policy, Diagnostic> {
         let text = |text| SpannedText { text, at: 0 };
         let mut words = line.splitn(3, ' ').map(text);
         let command = clause_of(words.next().unwrap()).unwrap();
-        parse(command, words.next().unwrap(), words.next(), Policy::default(), warnings)
+        parse(command, words.next().unwrap(), words.next(), Policy::default()).map_err(|it| it.what)
     }
 
     #[test]
-    fn a_bare_number_keeps_its_meaning_and_gets_a_warning() {
-        for (start, bare, ours, netems) in [
-            ("loss", "0.1", "10%", "0.1%"),
-            ("dup", "1", "100%", "1%"),
-            ("reorder", "0.25", "25%", "0.25%"),
-            ("delay 10ms rate", "8000", "8000B", "8000bit"),
-        ] {
-            let mut warnings = Vec::new();
-            let mut read = |value| parse_line(&format!("{start} {value}"), &mut warnings).unwrap();
-            assert_eq!(read(bare), read(ours));
-            assert_ne!(read(ours), read(netems));
-            let [warning] = &warnings[..] else { panic!("{warnings:?}") };
-            assert!(warning.what.ends_with(&format!("netem: write `{ours}` or `{netems}`")));
+    fn a_bare_number_is_refused_because_netem_reads_it_differently() {
+        for line in ["loss 0.1", "dup 1", "reorder 0.25", "delay 10ms rate 8000"] {
+            assert!(policy(line).is_err(), "{line}");
         }
     }
 
@@ -295,7 +260,7 @@ mod tests {
         for line in [
             "delay 100ms 20ms distribution normal loss 1% duplicate 50% rate 1mbit",
             "rate 1000kbit duplicate 50% 0% loss random 1% delay 0.1s 20msec distribution normal",
-            "loss random 1% rate 125kbps dup 50% distribution normal latency 100000us 20ms 0",
+            "loss random 1% rate 125kB dup 50% distribution normal latency 100000us 20ms 0",
         ] {
             assert_eq!(policy(line).as_ref(), Ok(&expected), "{line}");
         }
@@ -326,7 +291,6 @@ mod tests {
             ("delay 10ms loss", "needs a value"),
             ("loss 0.3% 25%", "loss 0.3% --burst 3"),
             ("loss gemodel 5% 20%", "loss 20% --burst 5"),
-            ("loss 1 25%", "loss 1% --burst 3"),
             ("loss 1 %", "without a space"),
             ("delay 10ms dup 5 %", "without a space"),
             ("loss state 5%", "`loss 5%`"),

@@ -24,8 +24,6 @@ pub struct SelectorParser {
     pub mentions: Mentions,
     /// Named clients, with their positions.
     pub clients: Vec<(String, std::ops::Range<usize>)>,
-    /// Words that are accepted, but may not mean what their author thinks.
-    pub warnings: Vec<Diagnostic>,
     /// True if a client has the name `follower`. In a partition, the word then means that client.
     pub follower_is_client: bool,
 }

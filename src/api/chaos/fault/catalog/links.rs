@@ -247,7 +247,7 @@ pub(super) static LOSS: FaultDescription = FaultDescription {
   kvctl chaos loss 5%
   kvctl chaos loss 20% --burst 10 --links 2-3    the same share, ten in a row on average",
         arguments: &[
-            Argument("SHARE", "Share of messages to drop: `5%` or `0.05`; `1` is 100%"),
+            Argument("SHARE", "Share of messages to drop, such as `5%`"),
             NETEM,
             Argument(
                 "[--burst MESSAGES=1]",
@@ -281,7 +281,7 @@ pub(super) static DUP: FaultDescription = FaultDescription {
   kvctl chaos dup 10%
   kvctl chaos duplicate 10%                   the same, by netem's name",
         arguments: &[
-            Argument("SHARE", "Share of messages to duplicate: `5%` or `0.05`; `1` is 100%"),
+            Argument("SHARE", "Share of messages to duplicate, such as `5%`"),
             NETEM,
             LINKS,
         ],
@@ -307,7 +307,7 @@ pub(super) static REORDER: FaultDescription = FaultDescription {
         about: "Hold a share of all messages back, so that later ones overtake them",
         examples: "kvctl chaos reorder 10% --hold 20ms",
         arguments: &[
-            Argument("SHARE", "Share of messages to hold back: `5%` or `0.05`; `1` is 100%"),
+            Argument("SHARE", "Share of messages to hold back, such as `5%`"),
             NETEM,
             Argument("[--hold TIME=10ms]", "Time for which a message is held back"),
             LINKS,

@@ -134,7 +134,7 @@ impl Values<'_> {
         options: Policy,
     ) -> Result<Policy, Diagnostic> {
         let more = self.texts.get("NETEM").copied();
-        netem::parse(command, self.texts[name], more, options, &mut self.selectors.warnings)
+        netem::parse(command, self.texts[name], more, options)
     }
 
     pub fn on_links(&mut self, policy: Policy) -> Result<FaultSpec, Diagnostic> {
