@@ -149,6 +149,8 @@ impl Builder {
             .build()
             .map_err(io("create a runtime"))?;
         let directory = home.cluster(&self.config.name);
+        kvraft_supervisor::consent::set_temporary(&directory, true)
+            .map_err(io("mark the cluster as temporary"))?;
         // From here on, an error drops the cluster, which takes it down.
         let cluster = Cluster {
             local: LocalSet::new(),

@@ -23,7 +23,7 @@ pub struct FaultOptions {
     /// Name to show in `chaos status` and in the history [default: your user name]
     #[arg(long, value_name = "NAME")]
     pub by: Option<String>,
-    /// Proceed even if a protected cluster loses its quorum
+    /// Proceed even if the fault outlasts `heal`, or a protected cluster loses its quorum
     #[arg(long)]
     pub yes: bool,
 }

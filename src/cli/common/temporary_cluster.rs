@@ -9,6 +9,7 @@ use crate::failure::Failure;
 use crate::output::{self, Progress};
 use kvraft_config::{ClusterConfig, ClusterDirectory, Home};
 use kvraft_control::ClusterStatus;
+use kvraft_supervisor::consent::set_temporary;
 use kvraft_supervisor::engine::EngineSettings;
 use kvraft_supervisor::launch::{self, LaunchError, RequestedSettings, StartOptions, Until};
 
@@ -37,6 +38,7 @@ impl TemporaryCluster {
         let directory = home.cluster(&config.name);
         kvraft_handle::save_engine(&directory, engine)?;
         launch::create(&home, config, &RequestedSettings::default())?;
+        set_temporary(&directory, true).map_err(Failure::failed)?;
         Ok(TemporaryCluster { temp_dir, home, directory, is_kept: false })
     }
 
@@ -68,6 +70,7 @@ impl TemporaryCluster {
         let down = take_down(&self.directory, grace).await;
         if self.is_kept {
             let home = self.temp_dir.keep();
+            set_temporary(&self.directory, false).map_err(Failure::failed)?;
             let home = kvraft_advice::quote(&home.to_string_lossy()).into_owned();
             output::note(format!("kept the cluster: use it with KVRAFT_HOME={home}"));
             return down.and(outcome);

@@ -52,12 +52,11 @@ fn liars_in(fault: &Fault) -> impl Iterator<Item = NodeId> {
     fault.nodes.iter().copied().filter(|id| !fault.effects_on(*id).lies.is_empty())
 }
 
-/// Checks a new fault against the cluster's core. Returns a warning if it can damage the data.
+/// Checks a new fault against the cluster's core. Returns a warning if too many nodes lie.
 pub(super) fn check_lies(
     cluster: &Cluster,
     fault: &Fault,
     active: &[Fault],
-    yes: bool,
 ) -> Result<Option<Danger>, Refusal> {
     let Some(liar) = liars_in(fault).next() else { return Ok(None) };
     let algorithm = cluster.config().consensus;
@@ -68,14 +67,8 @@ pub(super) fn check_lies(
     let nodes = cluster.config().nodes as usize;
     let liars = active.iter().chain([fault]).flat_map(liars_in).collect::<BTreeSet<_>>().len();
     let tolerated = algorithm.fault_model().tolerated(nodes);
-    let danger = if !algorithm.capabilities().signatures {
-        Danger::TrustedLiar
-    } else if liars > tolerated {
-        Danger::TooManyLiars { liars, nodes, tolerated }
-    } else {
-        return Ok(None);
-    };
-    danger.warn_or_refuse(cluster.config().protected && !yes)
+    let are_too_many = algorithm.capabilities().signatures && liars > tolerated;
+    Ok(are_too_many.then_some(Danger::TooManyLiars { liars, nodes, tolerated }))
 }
 
 /// Copies the first valid proof against each node to the cluster's directory, and records it

@@ -38,6 +38,7 @@ use futures::future::join_all;
 use super::admin_client::AdminClient;
 use super::byzantine::check_lies;
 use super::cluster::Cluster;
+use super::consent::Consent;
 use super::engine::Unsupported;
 use super::events::{ClientFaultEnd, ClusterEvent, FaultEnd};
 use super::fault_distribution::FaultDistributor;
@@ -109,6 +110,7 @@ impl Faults {
     ) -> Result<ClientInjectionResult, Refusal> {
         let names = injection.clients.iter().map(|spec| &spec.client);
         check_known(names, &self.cluster.state().clients.ports).map_err(Refusal::Passed)?;
+        Consent::of(&self.cluster.directory, yes).check(injection.lasting_change())?;
         let commit_index = self.fetch_progress().await.commit_index;
         let model = self.cluster.config().fault_model();
         let mut view = self.leadership.view();
@@ -199,7 +201,8 @@ impl Faults {
     fn prepare(&self, fault: &Fault, yes: bool) -> Result<Option<String>, Refusal> {
         self.check_engine(fault)?;
         self.end_finished_faults();
-        let danger = check_lies(&self.cluster, fault, &self.cluster.state().chaos.faults, yes)?;
+        let danger = check_lies(&self.cluster, fault, &self.cluster.state().chaos.faults)?;
+        Consent::of(&self.cluster.directory, yes).check(fault.wish.lasting_change())?;
         let refuses = self.cluster.config().protected && !yes;
         let loss = Availability::of(&self.leadership).check(|it| it.with_fault(fault), refuses)?;
         let slowness = slow_faults::check(&self.leadership, fault);

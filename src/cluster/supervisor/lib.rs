@@ -30,6 +30,7 @@ pub mod certificate_set;
 mod chaos;
 mod cluster;
 pub mod cluster_processes;
+pub mod consent;
 mod core_choice;
 mod daemon;
 mod directory_lock;

@@ -14,7 +14,7 @@
 //! step as the change of the faults, so that no state file is written between the two.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ use super::file_damage::damage_file;
 use super::node_actions::{KILL_TIMEOUT, START_TIMEOUT};
 use super::nodes::Nodes;
 use super::refusal::Refusal;
-use kvraft_chaos::catalog::{Corruption, Stop};
+use kvraft_chaos::catalog::{Corruption, LogFile, Stop};
 use kvraft_chaos::{Effects, Fault, FaultId};
 use kvraft_control::{Action, State};
 use kvraft_process::guard::{self, LOG_TARGET as GUARD_LOG};
@@ -42,14 +42,14 @@ pub struct ProcessFaults {
     pub nodes: Rc<Nodes>,
     /// Faults that are recorded, but have not taken effect yet. They neither end nor are enforced.
     pub pending_faults: RefCell<BTreeSet<FaultId>>,
-    /// Damage to each node that has not been ready since.
-    pub unrepaired: RefCell<BTreeMap<NodeId, Corruption>>,
+    /// Damaged nodes that have not been ready since.
+    pub unrepaired: RefCell<BTreeSet<NodeId>>,
 }
 
 impl ProcessFaults {
     /// Refuses a new fault that does not suit the state of one of its nodes.
     pub fn check(&self, fault: &Fault) -> Result<(), Refusal> {
-        self.unrepaired.borrow_mut().retain(|id, _| {
+        self.unrepaired.borrow_mut().retain(|id| {
             self.nodes
                 .get(*id)
                 .is_some_and(|node| !node.report.as_ref().is_some_and(|report| report.0.ready))
@@ -80,19 +80,7 @@ impl ProcessFaults {
             {
                 return Err(Refusal::NoSuchSegment { node: id, segment, count });
             }
-            // A node that has just started has no report yet.
-            let voters = self.nodes.reports().map(|report| report.voters.len()).max();
-            let voters = voters.unwrap_or(self.nodes.ids().len());
-            if corruption.loses_end()
-                && !self.cluster.config().fault_model().repairs_lost_end(voters)
-            {
-                return Err(Refusal::TooFewToRepair);
-            }
-            for (other, earlier) in self.unrepaired.borrow().iter() {
-                if *other != id && (corruption.loses_end() || earlier.loses_end()) {
-                    return Err(Refusal::OtherUnrepaired(*other));
-                }
-            }
+            self.check_repairable(id, corruption)?;
         }
         // A node that is between two processes gets the fault with its next one.
         let is_down = node.lifecycle.stays_down() || state == State::CrashLooping;
@@ -103,6 +91,29 @@ impl ProcessFaults {
             return Err(Refusal::NoProcess { node: id, state });
         }
         Ok(())
+    }
+
+    /// Refuses damage unless the other nodes have what it destroys.
+    fn check_repairable(&self, id: NodeId, corruption: &Corruption) -> Result<(), Refusal> {
+        // A node that has just started has no report yet.
+        let voters = self.nodes.reports().map(|report| report.voters.len()).max();
+        let voters = voters.unwrap_or(self.nodes.ids().len());
+        let has_repair = match corruption.loses_end() {
+            true => self.cluster.config().fault_model().repairs_lost_end(voters),
+            false => voters > 1 || corruption.file == LogFile::Marker,
+        };
+        if !has_repair {
+            return Err(Refusal::TooFewToRepair);
+        }
+        // A new supervisor knows of earlier damage only by its active fault.
+        let is_damaged = |other: &NodeId| {
+            self.unrepaired.borrow().contains(other)
+                || self.cluster.state().chaos.has(*other, |effects| effects.corruption.is_some())
+        };
+        match self.nodes.ids().into_iter().filter(|other| *other != id).find(is_damaged) {
+            Some(other) => Err(Refusal::OtherUnrepaired(other)),
+            None => Ok(()),
+        }
     }
 
     /// Applies a pending fault, and waits for its effect. After an error, the caller must end it.
@@ -151,16 +162,13 @@ impl ProcessFaults {
 
     async fn corrupt(&self, id: NodeId, corruption: Corruption) -> Result<(), Refusal> {
         let log = self.cluster.directory.node(id).log_directory();
-        let asked = corruption.clone();
         // This reads the whole log, so it runs on another thread.
-        let done = tokio::task::spawn_blocking(move || damage_file(&log, &asked, rand::random()));
+        let done =
+            tokio::task::spawn_blocking(move || damage_file(&log, &corruption, rand::random()));
         let done = done.await.map_err(Refusal::passed)?;
         let place = done.map_err(|error| Refusal::NotCorrupted { node: id, error })?;
         self.cluster.record_event(Some(id), ClusterEvent::LogCorrupted(&place));
-        let mut unrepaired = self.unrepaired.borrow_mut();
-        if !unrepaired.get(&id).is_some_and(Corruption::loses_end) {
-            unrepaired.insert(id, corruption);
-        }
+        self.unrepaired.borrow_mut().insert(id);
         Ok(())
     }
 

@@ -62,7 +62,8 @@ impl Availability {
         if !self.has_quorum() || change(self).has_quorum() {
             return Ok(None);
         }
-        Danger::QuorumLoss(model).warn_or_refuse(refuses)
+        let danger = Danger::QuorumLoss(model);
+        if refuses { Err(Refusal::Protected(danger)) } else { Ok(Some(danger)) }
     }
 }
 

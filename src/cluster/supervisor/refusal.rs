@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use crate::consent::LacksConsent;
 use crate::engine::Unsupported;
 use crate::file_damage::DamageError;
 use kvraft_chaos::{FaultId, InvalidFault, NodeFault};
@@ -26,6 +27,8 @@ pub(crate) enum Refusal {
     GoingDown,
     #[error("{0}, and this cluster is protected: pass --yes to proceed")]
     Protected(Danger),
+    #[error(transparent)]
+    Lasting(#[from] LacksConsent),
     #[error(transparent)]
     Engine(#[from] Unsupported),
     /// A node, the relay or the system has refused or failed, in words of its own.
@@ -74,10 +77,10 @@ pub(crate) enum Refusal {
     KeptDown(NodeId),
     #[error(
         "node {0} is not ready yet after its own damage, and both may hold the same writes: \
-             wait for it with `kvctl cluster wait`"
+             heal that, and wait for it with `kvctl cluster wait`"
     )]
     OtherUnrepaired(NodeId),
-    #[error("the cluster has too few voters to repair a log that loses its end")]
+    #[error("the cluster has too few voters to repair this damage: add a member first")]
     TooFewToRepair,
     #[error("node {node} has no segment {segment}; it has {count}, numbered from 0")]
     NoSuchSegment { node: NodeId, segment: u64, count: u64 },
@@ -180,8 +183,6 @@ pub(crate) enum Danger {
          cluster's data for good"
     )]
     TooManyLiars { liars: usize, nodes: usize, tolerated: usize },
-    #[error("Raft trusts every node: this can damage the cluster's data for good")]
-    TrustedLiar,
     #[error(
         "an election now takes about {latency:.1?}, but the nodes' timeouts allow for only \
          {limit:.1?}: the cluster may be unable to elect a leader until the fault is healed"
@@ -196,13 +197,6 @@ fn quorum_name(model: FaultModel) -> &'static str {
     }
 }
 
-impl Danger {
-    /// Returns the danger as a warning, or as an error if the cluster `refuses` dangers.
-    pub(crate) fn warn_or_refuse(self, refuses: bool) -> Result<Option<Danger>, Refusal> {
-        if refuses { Err(Refusal::Protected(self)) } else { Ok(Some(self)) }
-    }
-}
-
 impl Refusal {
     pub(crate) fn passed(why: impl ToString) -> Refusal {
         Refusal::Passed(why.to_string())
@@ -211,7 +205,7 @@ impl Refusal {
     pub(crate) fn kind(&self) -> RefusalKind {
         match self {
             Refusal::NoSuchNode { .. } | Refusal::RemovedNode { .. } => RefusalKind::NoSuchNode,
-            Refusal::Protected(_) => RefusalKind::Guarded,
+            Refusal::Protected(_) | Refusal::Lasting(_) => RefusalKind::Guarded,
             _ => RefusalKind::Other,
         }
     }

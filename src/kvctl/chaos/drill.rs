@@ -18,6 +18,7 @@ use kvraft_cli::common::units::{self, short_duration};
 use kvraft_cli::failure::{CommandResult, Exit, Failure};
 use kvraft_cli::output::{self, Format};
 use kvraft_config::ClusterDirectory;
+use kvraft_supervisor::consent::Consent;
 use kvraft_supervisor::engine::{Engine, Feature, Unsupported};
 use kvraft_supervisor::launch::StartOptions;
 use kvraft_trial::drill::disaster::{DISASTERS, Disaster, DisasterDrill, DisasterOptions};
@@ -46,7 +47,7 @@ Examples:
   kvctl chaos drill
   kvctl chaos drill --within 5m --patience 30m     while you do something else
   kvctl chaos drill --exercise lost-majority       a known failure, to learn the commands
-  kvctl chaos drill --exercise lost-disk           on etcd: kvctl help runbook etcd-disasters
+  kvctl chaos drill --exercise lost-disk --yes     on etcd: kvctl help runbook etcd-disasters
 
 Exit codes: 0 repaired without data loss; 4 not repaired in time, or acknowledged writes were lost;
 5 the history could not be checked.
@@ -72,7 +73,7 @@ pub struct DrillCommand {
     pub seed: Option<u64>,
     #[command(flatten)]
     pub files: OutputFileArgs,
-    /// Proceed even on a protected cluster
+    /// Proceed even with a disaster of etcd, or on a protected cluster
     #[arg(long)]
     pub yes: bool,
 }
@@ -126,7 +127,7 @@ async fn run(global: &Global, command: DrillCommand) -> CommandResult {
     let cluster =
         RunningCluster::connect(&supervisor, global.login.get()?).await.map_err(trial_failure)?;
     if let Subject::Disaster(disaster) = subject {
-        disaster.check(&cluster, command.yes).map_err(trial_failure)?;
+        disaster.check(&cluster, Consent::of(&directory, command.yes)).map_err(trial_failure)?;
     }
     let session = start_clients(global, &command, &directory, &cluster, subject, seed).await?;
     let DrillCommand { within, patience: timeout, yes, .. } = command;

@@ -1,10 +1,11 @@
 //! Selects the kinds of fault that `--faults` names and the cluster can take.
 
 use kvraft_chaos::FaultKind;
-use kvraft_chaos::catalog::{FaultSource, RandomFault, random_faults, random_liar};
+use kvraft_chaos::catalog::{FaultSource, LastingChange, RandomFault, random_faults, random_liar};
 use kvraft_cli::failure::Failure;
 use kvraft_consensus::Algorithm;
 use kvraft_protocol::unsupported;
+use kvraft_supervisor::consent::Consent;
 use kvraft_supervisor::engine::{Engine, EngineSettings};
 use kvraft_trial::nemesis::admin_faults::AdminFaultKind;
 use kvraft_trial::nemesis::fault_kinds::{for_engine, needs_processes};
@@ -24,6 +25,7 @@ pub struct Target {
     pub has_liar: bool,
     /// True if the cluster is protected and the user has not passed `--yes`.
     pub is_protected: bool,
+    pub consent: Consent,
     /// True if the settings keep the whole history. Only a named `compact` then discards it.
     pub keeps_history: bool,
     /// True if leaders serve reads by lease. Only a named `clock` then breaks their assumption.
@@ -42,6 +44,7 @@ impl Default for Target {
             engine: EngineSettings::default().engine(),
             has_liar: false,
             is_protected: false,
+            consent: Consent { is_given: true, syncs: true },
             keeps_history: false,
             trusts_clocks: false,
             is_own: false,
@@ -77,11 +80,16 @@ impl Target {
                 "none" => {
                     return Err(Failure::usage("`none` cannot be combined with other faults"));
                 }
-                "default" | "all" => self.add_set(name == "all", &mut selection),
+                "default" | "all" => self.add_set(name == "all", &mut selection).map_err(refuse)?,
                 _ if let Some(kind) = random_faults().chain([liar]).find(|it| it.name == name) => {
                     selection.kinds.push(self.fit(kind).map_err(refuse)?);
+                    self.check_consent(kind.lasting_change).map_err(refuse)?;
                 }
-                _ => selection.admin_kinds.push(self.fit_admin(admin_kind(name)?).map_err(refuse)?),
+                _ => {
+                    let kind = self.fit_admin(admin_kind(name)?).map_err(refuse)?;
+                    self.check_consent(kind.lasting_change()).map_err(refuse)?;
+                    selection.admin_kinds.push(kind);
+                }
             }
         }
         let selected = selection.names();
@@ -90,14 +98,18 @@ impl Target {
         Ok(selection)
     }
 
-    /// Adds the set `default` or `all`, and notes each kind that the set leaves out.
-    fn add_set(self, is_all: bool, selection: &mut Selection) {
+    /// Adds the set `default` or `all`, and notes each kind that the set leaves out. Fails if
+    /// `all` lacks consent, because the run would otherwise test no more than `default`.
+    fn add_set(self, is_all: bool, selection: &mut Selection) -> Result<(), String> {
         let liar = random_liar(self.algorithm);
         let tolerates_liar = self.algorithm.capabilities().signatures && !self.has_liar;
         for kind in random_faults().chain([liar]) {
             let breaks_assumption = (kind.name == liar.name && !tolerates_liar)
                 || (kind.name == FaultKind::Clock.name() && self.trusts_clocks);
             match self.fit(kind) {
+                _ if !breaks_assumption && self.consent.check(kind.lasting_change).is_err() => {
+                    selection.omit(kind.name, "needs --yes");
+                }
                 Ok(kind) if !breaks_assumption => selection.kinds.push(kind),
                 _ => selection.omit(kind.name, UNFIT),
             }
@@ -108,11 +120,17 @@ impl Target {
             if is_unfit {
                 selection.omit(kind.name(), UNFIT);
             } else if is_all || self.is_own {
+                self.check_consent(kind.lasting_change())?;
                 selection.admin_kinds.push(kind);
             } else {
                 selection.omit(kind.name(), "needs --faults all");
             }
         }
+        Ok(())
+    }
+
+    fn check_consent(self, change: Option<LastingChange>) -> Result<(), String> {
+        self.consent.check(change).map_err(|why| why.to_string())
     }
 
     fn fit(self, kind: &'static RandomFault) -> Result<&'static dyn FaultSource, String> {

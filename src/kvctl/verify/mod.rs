@@ -41,6 +41,7 @@ use kvraft_control::{ClusterStatus, SupervisorClient, VerdictReport, requests};
 use kvraft_handle::TrialScope;
 use kvraft_protocol::unsupported;
 use kvraft_scenario::{ExpectationResult, UnknownWorkload};
+use kvraft_supervisor::consent::Consent;
 use kvraft_supervisor::engine::{self, Feature};
 use kvraft_supervisor::launch::StartOptions;
 use kvraft_trial::experiment::cluster::{RunningCluster, cluster_config};
@@ -76,13 +77,13 @@ Examples:
   kvctl verify
   kvctl verify --duration 5m --seed 7 --report report.html --history history.jsonl
   kvctl verify --faults partition,kill,disk --workloads cas --clients 20
-  kvctl verify --faults all                     also compact, defragment and change the members
-  kvctl verify --faults all --accept all        on an etcd: fail only for what is not a known bug
+  kvctl verify --faults all --yes               also compact, defragment and change the members
+  kvctl verify --faults all --yes --accept all  on an etcd: fail only for what is not a known bug
   kvctl verify --faults none --rate 5000 -o json
   kvctl verify --faults none                    judge the faults that you inject meanwhile
   kvctl verify --up --durability none --open    on a temporary cluster that loses writes
   kvctl verify --users                          also check the rights of users while roles change
-  kvctl verify --duration 10s --faults liar     breaks Raft, but not --consensus bft
+  kvctl verify --up --faults liar               breaks Raft, but not --consensus bft
   kvctl verify --duration 10s --reads stale     stale reads are not linearizable: see the violation
   kvctl verify --endpoints h1,h2,h3             on other machines; faults need --ssh or --exec
 
@@ -110,8 +111,11 @@ A cluster with --engine etcd cannot take loss, dup, reorder, clock, corrupt, pow
 disk faults are slow, stalled and failing syncs. A violation that matches a known bug of that
 version says so. With --accept, it is still reported, but the verdict ignores it.
 
-With Raft, default and all exclude the fault liar, which damages the data for good. With --consensus
-bft, they include liar unless a node lies already, and the workloads with leases are excluded.
+With Raft, default and all exclude the fault liar. With --consensus bft, they include liar unless a
+node lies already, and the workloads with leases are excluded.
+
+Unless the cluster is temporary, liar, compact and member need --yes, and with --durability none so
+do disk and power-cut. Without --yes, default leaves them out.
 
 Without --history and --report, both files are written to the cluster's directory (verify/…), or
 with --up to .verify/… next to the clusters. The files of the last five runs are kept.
@@ -186,7 +190,7 @@ pub struct Verify {
     #[arg(long, default_value = "5m", value_name = "TIME",
           value_parser = units::parse_positive_duration)]
     pub check_timeout: Duration,
-    /// Proceed even on a protected cluster: from time to time, faults take away its majority
+    /// Allow faults that outlast the run, and those that take away a protected cluster's majority
     #[arg(long)]
     pub yes: bool,
     #[command(flatten)]
@@ -299,6 +303,7 @@ impl Verify {
                 .iter()
                 .any(|it| it.wish.kinds().contains(&FaultKind::Liar)),
             is_protected: !self.yes && cluster_config(status).is_some_and(|it| it.protected),
+            consent: Consent::of(&ClusterDirectory::at(&status.directory)?, self.yes),
             keeps_history: cluster_config(status)
                 .is_some_and(|it| it.storage.history == Retention::All),
             trusts_clocks: cluster_config(status)

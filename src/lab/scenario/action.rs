@@ -7,7 +7,7 @@ use super::command_line::{CommandLine, SelectorParser};
 use super::diagnostic::Diagnostic;
 use super::program::ServiceFault;
 use super::spanned::SpannedText;
-use kvraft_chaos::catalog::{self, Body, Build, FaultCommand, ParsedFault, Values};
+use kvraft_chaos::catalog::{self, Body, Build, FaultCommand, LastingChange, ParsedFault, Values};
 use kvraft_chaos::client::ClientInjection;
 use kvraft_chaos::{FaultKind, FaultSpec, NodeSelector};
 
@@ -76,6 +76,18 @@ pub enum AdminStep {
 }
 
 impl StepAction {
+    pub fn lasting_change(&self) -> Option<LastingChange> {
+        match self {
+            StepAction::Fault(spec) => spec.lasting_change(),
+            StepAction::ClientFault(injection) => injection.lasting_change(),
+            StepAction::Admin(AdminStep::Compact) => Some(LastingChange::LostHistory),
+            StepAction::Admin(
+                AdminStep::Add { .. } | AdminStep::Promote { .. } | AdminStep::Remove { .. },
+            ) => Some(LastingChange::Members),
+            _ => None,
+        }
+    }
+
     /// Returns the kinds of the faults of nodes and links that the action injects.
     pub fn fault_kinds(&self) -> Vec<FaultKind> {
         match self {

@@ -14,6 +14,7 @@ use kvraft_etcd_client::{Client, Options, Reason, pb};
 use kvraft_net::login::Login;
 use kvraft_scenario::action::{AdminStep, StepAction};
 use kvraft_scenario::{Scenario, Step};
+use kvraft_supervisor::consent::Consent;
 use kvraft_supervisor::remote::ClientAccess;
 use kvraft_types::NodeId;
 
@@ -86,7 +87,8 @@ pub fn compaction(scenario: &Scenario) -> Compaction {
     }
 }
 
-/// Refuses to compact or defragment a cluster on other machines, or a protected one without `yes`.
+/// Refuses a scenario with a lasting change that lacks consent. Also refuses to compact or
+/// defragment a cluster on other machines, or a protected one without `yes`.
 pub fn check_allowed(
     scenario: &Scenario,
     status: &ClusterStatus,
@@ -95,10 +97,15 @@ pub fn check_allowed(
     let is_maintenance = |step: &&Step| {
         matches!(step.action, StepAction::Admin(AdminStep::Compact | AdminStep::Defragment { .. }))
     };
-    let step = scenario.steps.iter().find(is_maintenance);
-    let (Some(step), Ok(directory)) = (step, ClusterDirectory::at(&status.directory)) else {
-        return Ok(());
-    };
+    let directory = ClusterDirectory::at(&status.directory);
+    let directory = directory.map_err(|why| ControlError::Refused(why.to_string().into()))?;
+    let consent = Consent::of(&directory, yes);
+    for step in &scenario.steps {
+        let refuse = |why| format!("`{}`: {why}, or --up for a temporary cluster", step.text);
+        let checked = consent.check(step.action.lasting_change());
+        checked.map_err(|why| ControlError::Refused(refuse(why).into()))?;
+    }
+    let Some(step) = scenario.steps.iter().find(is_maintenance) else { return Ok(()) };
     let needs = if ClientAccess::read(&directory).is_some() {
         "a cluster that `kvctl cluster up` has started"
     } else if !yes && ClusterConfig::read(&directory.cluster_toml()).is_ok_and(|it| it.protected) {

@@ -96,7 +96,7 @@ pub struct Run {
     pub accept: AcceptArgs,
     #[command(flatten)]
     pub files: OutputFileArgs,
-    /// Proceed even on a protected cluster
+    /// Proceed even if a step outlasts `heal`, or on a protected cluster
     #[arg(long)]
     pub yes: bool,
     #[command(flatten)]

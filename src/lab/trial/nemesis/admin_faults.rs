@@ -10,6 +10,7 @@ use tokio::time::{Instant, sleep};
 use super::extra_voter::ExtraVoter;
 use super::{InjectedFault, RETRY_DELAY, Shared};
 use crate::maintenance::Target;
+use kvraft_chaos::catalog::LastingChange;
 use kvraft_control::{ClusterStatus, ControlError, SupervisorClient};
 use kvraft_types::NodeId;
 
@@ -35,6 +36,14 @@ impl AdminFaultKind {
             Self::Compact => "compact",
             Self::Defrag => "defrag",
             Self::Member => "member",
+        }
+    }
+
+    pub fn lasting_change(self) -> Option<LastingChange> {
+        match self {
+            Self::Compact => Some(LastingChange::LostHistory),
+            Self::Defrag => None,
+            Self::Member => Some(LastingChange::Members),
         }
     }
 }

@@ -4,8 +4,8 @@ use super::random::{leader_or_one, node_fault, one_or_several, share};
 use super::syntax::Body::{Fault, Group};
 use super::syntax::NODES;
 use super::{
-    Argument, Effects, Engines, FaultCommand, FaultDescription, FaultKind, Layer, NodeBehaviour,
-    NodeFault, RandomFault, Symptom,
+    Argument, Effects, Engines, FaultCommand, FaultDescription, FaultKind, LastingChange, Layer,
+    NodeBehaviour, NodeFault, RandomFault, Symptom,
 };
 use crate::{FaultSpec, InvalidFault, NodeSelector};
 use kvraft_config::DiskFaultPolicy;
@@ -40,10 +40,12 @@ pub(super) static DESCRIPTION: FaultDescription = FaultDescription {
     random: &[
         RandomFault {
             portable: Some(&RandomFault::new("disk", 1, draw_syncs)),
+            lasting_change: Some(LastingChange::LostUnsyncedWrites),
             ..RandomFault::new("disk", 1, draw)
         },
         RandomFault {
             prerequisite: Some(lose_unsynced_writes),
+            lasting_change: Some(LastingChange::LostUnsyncedWrites),
             ..RandomFault::new("power-cut", 1, draw_power_cut)
         },
     ],

@@ -8,8 +8,8 @@ use super::random::node_fault;
 use super::syntax::Body::Fault;
 use super::syntax::NODES;
 use super::{
-    Argument, Effects, Engines, FaultCommand, FaultDescription, FaultKind, Layer, NodeBehaviour,
-    NodeFault, RandomFault, Symptom,
+    Argument, Effects, Engines, FaultCommand, FaultDescription, FaultKind, LastingChange, Layer,
+    NodeBehaviour, NodeFault, RandomFault, Symptom,
 };
 use crate::{FaultSpec, InvalidFault, NodeSelector};
 use kvraft_consensus::{Algorithm, Lie};
@@ -23,12 +23,12 @@ pub(super) static DESCRIPTION: FaultDescription = FaultDescription {
                 nodes lie. Contradictory votes convict a liar: `kvctl cluster status` then \
                 names it, with the evidence.\n\n\
                 Raft trusts its nodes. A lying leader makes the replicas differ for good, and \
-                `kvctl verify` shows it. Try that only on a cluster whose data you do not \
-                need.",
+                `kvctl verify` shows it.\n\n\
+                Both outlast the fault, so it needs --yes unless the cluster is temporary.",
         examples: "\
-  kvctl chaos liar 3 --equivocate
-  kvctl chaos liar 3 --deceive-clients        then compare: kvctl get k; kvctl get k --node 3
-  kvctl chaos liar 4 --all --for 1m",
+  kvctl chaos liar 3 --equivocate --yes
+  kvctl chaos liar 3 --deceive-clients --yes  then compare: kvctl get k; kvctl get k --node 3
+  kvctl chaos liar 4 --all --for 1m --yes",
         arguments: &[
             NODES,
             Argument("[--equivocate]", "Propose different entries to different nodes"),
@@ -100,8 +100,11 @@ impl NodeBehaviour for Liar {
 /// Returns the random liar for a cluster of `algorithm`. The description does not list it, because
 /// it breaks Raft.
 pub fn random_liar(algorithm: Algorithm) -> &'static RandomFault {
-    static TOLERATED: RandomFault = RandomFault::new("liar", 4, lying_node);
-    static HARMFUL: RandomFault = RandomFault::new("liar", 1, lying_leader);
+    static TOLERATED: RandomFault = RandomFault {
+        lasting_change: Some(LastingChange::Lies),
+        ..RandomFault::new("liar", 4, lying_node)
+    };
+    static HARMFUL: RandomFault = RandomFault { min_nodes: 1, draw: lying_leader, ..TOLERATED };
     if algorithm.capabilities().signatures { &TOLERATED } else { &HARMFUL }
 }
 

@@ -5,7 +5,7 @@
 
 use std::fmt::Debug;
 
-use super::NodeFault;
+use super::{LastingChange, NodeFault};
 use crate::{FaultSpec, NodeSelector};
 use kvraft_types::{NodeId, Random};
 
@@ -37,11 +37,20 @@ pub struct RandomFault {
     pub prerequisite: Option<fn(&mut Random) -> FaultSpec>,
     /// The replacement for an engine that lacks some of the kinds that `draw` returns.
     pub portable: Option<&'static RandomFault>,
+    /// The change that some of its draws make.
+    pub lasting_change: Option<LastingChange>,
 }
 
 impl RandomFault {
     pub const fn new(name: &'static str, min_nodes: usize, draw: Draw) -> RandomFault {
-        RandomFault { name, min_nodes, draw, prerequisite: None, portable: None }
+        RandomFault {
+            name,
+            min_nodes,
+            draw,
+            prerequisite: None,
+            portable: None,
+            lasting_change: None,
+        }
     }
 }
 

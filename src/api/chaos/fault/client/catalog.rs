@@ -166,7 +166,7 @@ const COMPACT_WATCH: Description = Description {
             the whole store is compacted, and the watch ends with etcd's error. With \
             authentication, pass --user root, because only root may compact. `chaos test` \
             needs no password.",
-    examples: "kvctl chaos client compact-watch worker-a --prefix jobs/",
+    examples: "kvctl chaos client compact-watch worker-a --prefix jobs/ --yes",
     help_position: 13,
     parameter: Parameter::None(Kind::CompactWatch),
     target: Target::Events,
@@ -199,7 +199,7 @@ const REVOKE_LEASES: Description = Description {
     about: "Revoke the client's leases at once, as an operator could\n\n\
             This stands for an expiry when a lease is too long to wait for. etcd itself never \
             ends a lease early. If the client has no lease, the fault waits for one.",
-    examples: "kvctl chaos client revoke-leases worker-a",
+    examples: "kvctl chaos client revoke-leases worker-a --yes",
     help_position: 15,
     parameter: Parameter::None(Kind::RevokeLeases),
     target: Target::Leases,

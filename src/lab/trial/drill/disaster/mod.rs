@@ -20,15 +20,17 @@ use self::lost_disks::LostDisks;
 use self::members::Members;
 use super::{MARGIN, Notice, Score, ScoredDrill, draw_start, early_end};
 use crate::check::TrialError;
-use crate::experiment::cluster::{RunningCluster, cluster_config};
+use crate::experiment::cluster::RunningCluster;
 use crate::experiment::{End, ExperimentError, FaultLog, Faults, STAGE_LIMIT};
 use crate::healing::check_healing;
 use crate::history_handle::HistoryHandle;
 use crate::injected_fault::InjectedFault;
 use crate::scenario_runner::TimedMessage;
 use kvraft_advice::Command;
+use kvraft_chaos::catalog::LastingChange;
 use kvraft_config::ClusterDirectory;
 use kvraft_protocol::KeyValueClient;
+use kvraft_supervisor::consent::Consent;
 use kvraft_types::Random;
 
 /// Key that fills the quota, and with which a repair is tested.
@@ -76,13 +78,16 @@ pub const DISASTERS: &[Disaster] = &[
 ];
 
 impl Disaster {
-    /// Checks that the cluster is fit for this drill. `yes` allows it on a protected one.
-    pub fn check(&self, cluster: &RunningCluster, yes: bool) -> Result<(), TrialError> {
+    /// Checks that the cluster is fit for this drill.
+    pub fn check(&self, cluster: &RunningCluster, consent: Consent) -> Result<(), TrialError> {
         let status = &cluster.status;
         let refuse = |why: &str| Err(TrialError::NotNow(why.to_owned()));
-        if !yes && cluster_config(status).is_some_and(|config| config.protected) {
-            return refuse("this drill changes data, and the cluster is protected: pass --yes");
-        }
+        // The repair makes these changes.
+        let change = match self.kind {
+            Kind::FullQuota => LastingChange::LostHistory,
+            Kind::LostDisk | Kind::LostQuorum => LastingChange::Members,
+        };
+        consent.check(Some(change)).map_err(|why| TrialError::NotNow(why.to_string()))?;
         let voters = status.view().voters.len();
         if voters != status.nodes.len() || !status.nodes.iter().all(|node| node.is_ready()) {
             return refuse("this drill needs every node to be a running voter");
