@@ -10,6 +10,7 @@ use kvraft_cli::Global;
 use kvraft_cli::common::browser;
 use kvraft_cli::common::interrupt::Interrupt;
 use kvraft_cli::common::job::{Job, Needs};
+use kvraft_cli::common::output_files::{self, FileKind};
 use kvraft_cli::failure::{CommandResult, Exit, Failure};
 use kvraft_cli::output::{self, Format, Table};
 use kvraft_learn::{STEPPER_THREAD, Source, catalog};
@@ -138,15 +139,10 @@ fn print(global: &Global, source: &Source) -> CommandResult {
 }
 
 fn export(global: &Global, source: &Source, path: &Path) -> CommandResult {
-    if let (Source::File(script), Ok(target)) = (source, path.canonicalize())
-        && script.canonicalize().is_ok_and(|script| script == target)
-    {
-        return Err(Failure::usage("the export would replace the script: choose another file"));
-    }
     let run = source.run().map_err(invalid)?;
     let page = kvraft_learn::export(&run).map_err(Failure::failed)?;
     let (name, bytes, steps) = (path.to_string_lossy(), page.len(), run.frames.len() - 1);
-    fs::write(path, page).map_err(|why| Failure::failed(format!("cannot write {name}: {why}")))?;
+    output_files::write(path, FileKind::Lesson, &page)?;
     match global.output {
         Format::Json => output::json(&json!({ "path": name, "bytes": bytes, "steps": steps }))?,
         Format::Name => output::verbatim(name)?,

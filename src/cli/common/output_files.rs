@@ -6,7 +6,7 @@
 //! to the home directory of all clusters.
 
 use std::fs::{self, File, TryLockError};
-use std::io::{self, BufWriter, Write};
+use std::io::{self, BufWriter, Read, Write};
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
@@ -22,6 +22,47 @@ const KEPT_RUNS: usize = 5;
 
 /// Name of the directory for runs in a cluster's directory.
 const CLUSTER_RUNS: &str = "verify";
+
+/// Length of the beginning of a file, which tells its kind.
+const HEAD_BYTES: u64 = 16 << 10;
+
+/// Kind of file that a command writes. It replaces only a file of the same kind, so that a slip in
+/// a path cannot destroy a backup or the user's own work.
+#[derive(Clone, Copy, Debug)]
+pub enum FileKind {
+    History,
+    Report,
+    Junit,
+    Scenario,
+    Simulation,
+    Lesson,
+}
+
+impl FileKind {
+    /// Fails if `path` is a file with other content. An empty file, a pipe or a device passes.
+    pub fn check(self, path: &Path) -> Result<(), Failure> {
+        if !path.is_file() {
+            return Ok(());
+        }
+        let mut head = Vec::new();
+        let read = File::open(path).and_then(|file| file.take(HEAD_BYTES).read_to_end(&mut head));
+        read.map_err(|error| cannot_write(path, &error))?;
+        let head = String::from_utf8_lossy(&head);
+        let (name, start, mark) = match self {
+            FileKind::History => ("history", "{", "\"process\":"),
+            FileKind::Report => ("report", "<!doctype html>", "<title>kvraft "),
+            FileKind::Junit => ("JUnit report", "<?xml", "<testsuite"),
+            FileKind::Scenario => ("scenario", "", "\nteaches = "),
+            FileKind::Simulation => ("saved simulation", "{", "\"schedule\":"),
+            FileKind::Lesson => ("exported lesson", "<!doctype html>", "<title>Learn Raft"),
+        };
+        if head.trim().is_empty() || (head.starts_with(start) && head.contains(mark)) {
+            return Ok(());
+        }
+        let why = format!("{} exists and is no {name}, so it was not replaced", path.display());
+        Err(Failure::usage(why).next("choose another file, or remove this one"))
+    }
+}
 
 /// Options for the locations of the files.
 #[derive(Debug, clap::Args)]
@@ -94,8 +135,8 @@ impl OutputFiles {
     /// Creates both files, and returns the writer of the history. Its buffer is small, so that
     /// the file follows the run closely.
     pub fn create_files(&self) -> Result<Box<dyn Write>, Failure> {
-        create(&self.report)?;
-        Ok(Box::new(BufWriter::new(create(&self.history)?)))
+        create(&self.report, FileKind::Report)?;
+        Ok(Box::new(BufWriter::new(create(&self.history, FileKind::History)?)))
     }
 }
 
@@ -129,12 +170,13 @@ pub fn create_run_directory(all: &Path, seed: u64) -> Result<PathBuf, Failure> {
 }
 
 /// Creates a file before the run, so that an unwritable path is detected early.
-pub fn create(path: &Path) -> Result<File, Failure> {
+pub fn create(path: &Path, kind: FileKind) -> Result<File, Failure> {
+    kind.check(path)?;
     File::create(path).map_err(|error| cannot_write(path, &error))
 }
 
-pub fn write(path: &Path, text: &str) -> Result<(), Failure> {
-    fs::write(path, text).map_err(|error| cannot_write(path, &error))
+pub fn write(path: &Path, kind: FileKind, text: &str) -> Result<(), Failure> {
+    create(path, kind)?.write_all(text.as_bytes()).map_err(|error| cannot_write(path, &error))
 }
 
 fn cannot_write(path: &Path, error: &io::Error) -> Failure {

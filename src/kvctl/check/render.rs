@@ -9,6 +9,7 @@ use super::CheckResult;
 use kvraft_checker::history::Count;
 use kvraft_checker::judge::{Property, Subject, SubjectVerdict, UnknownReason};
 use kvraft_cli::Global;
+use kvraft_cli::common::output_files::{self, FileKind};
 use kvraft_cli::common::units::short_duration;
 use kvraft_cli::failure::Failure;
 use kvraft_cli::output::{self, Format, Table};
@@ -334,6 +335,5 @@ pub fn write_junit(report: &Report, path: &Path) -> Result<(), Failure> {
         .map_err(|error| Failure::failed(format!("cannot write JUnit XML: {error}")))?;
     // The library removes control characters, but not these two, which XML also forbids.
     let xml = xml.replace('\u{fffe}', r"\u{fffe}").replace('\u{ffff}', r"\u{ffff}");
-    std::fs::write(path, xml)
-        .map_err(|error| Failure::failed(format!("cannot write {}: {error}", path.display())))
+    output_files::write(path, FileKind::Junit, &xml)
 }

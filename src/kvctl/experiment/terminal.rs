@@ -7,7 +7,7 @@ use crate::experiment::trial_failure;
 use kvraft_advice::Command;
 use kvraft_cli::Global;
 use kvraft_cli::common::interrupt::Interrupt;
-use kvraft_cli::common::output_files::{self, OutputFiles};
+use kvraft_cli::common::output_files::{self, FileKind, OutputFiles};
 use kvraft_cli::failure::{Exit, Failure};
 use kvraft_cli::output::{self, Format, Progress};
 use kvraft_trial::TrialRecording;
@@ -88,7 +88,7 @@ impl<'a> Terminal<'a> {
         let judgement = self.end_stage(judged.await)?;
         if let Some(files) = self.files {
             let report = judgement.report(&files.history.display().to_string());
-            output_files::write(&files.report, &report)?;
+            output_files::write(&files.report, FileKind::Report, &report)?;
         }
         Ok(judgement)
     }

@@ -13,6 +13,7 @@ use kvraft_advice::Command;
 use kvraft_cli::Global;
 use kvraft_cli::common::interrupt::Interrupt;
 use kvraft_cli::common::job::{Job, Needs};
+use kvraft_cli::common::output_files::{self, FileKind};
 use kvraft_cli::common::units;
 use kvraft_cli::failure::{CommandResult, Exit, Failure};
 use kvraft_cli::output::{self, Format};
@@ -303,7 +304,7 @@ impl Sim {
         let text = SavedRun { about, consensus: self.consensus, schedule: schedule.clone() }
             .to_json()
             .map_err(wrong)?;
-        std::fs::write(file, text).map_err(|error| wrong(error.to_string()))?;
+        output_files::write(file, FileKind::Simulation, &text)?;
         output::note(format!("saved: {}", Command::kvctl("sim --life").path(file)));
         Ok(())
     }

@@ -28,7 +28,7 @@ use kvraft_checker::judge;
 use kvraft_cli::Global;
 use kvraft_cli::common::interrupt::Interrupt;
 use kvraft_cli::common::job::{Job, Needs};
-use kvraft_cli::common::output_files::{self, OutputFileArgs, OutputFiles};
+use kvraft_cli::common::output_files::{self, FileKind, OutputFileArgs, OutputFiles};
 use kvraft_cli::common::temporary_cluster::TemporaryCluster;
 use kvraft_cli::common::units;
 use kvraft_cli::common::{browser, health};
@@ -224,7 +224,9 @@ impl Verify {
         let files = OutputFiles::choose(&self.files, runs, seed)?;
         output::note(format!("seed {seed}, history in {}", files.history.display()));
         let history = files.create_files()?;
-        self.junit.iter().try_for_each(|path| output_files::create(path).map(drop))?;
+        self.junit
+            .iter()
+            .try_for_each(|path| output_files::create(path, FileKind::Junit).map(drop))?;
         Ok((files, history))
     }
 

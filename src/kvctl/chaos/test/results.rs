@@ -11,7 +11,7 @@ use super::run_log::RunLog;
 use super::wording::{self, EarlyEnd};
 use crate::check::render::write_junit;
 use crate::command_line::quote;
-use kvraft_cli::common::output_files;
+use kvraft_cli::common::output_files::{self, FileKind};
 use kvraft_cli::failure::Failure;
 use kvraft_cli::output::{self, Format};
 use kvraft_scenario::Scenario;
@@ -76,7 +76,7 @@ impl Publication<'_> {
             return Ok(Vec::new());
         }
         let save = |scenario, file: PathBuf, entry| {
-            output_files::write(&file, &steps_to_toml(scenario))?;
+            output_files::write(&file, FileKind::Scenario, &steps_to_toml(scenario))?;
             Ok::<_, Failure>(Bug { scenario, file, entry })
         };
         let mut bugs =
@@ -320,7 +320,7 @@ impl Publication<'_> {
         };
         let command = &quote(&self.test.command);
         let report = Report { command, outcome, summary, scenario, run, findings, facts };
-        output_files::write(&files.report, &report.html())?;
+        output_files::write(&files.report, FileKind::Report, &report.html())?;
         write_junit(
             quick_junit::Report::new("kvctl chaos test").add_test_suite(suite),
             &files.junit,
