@@ -5,10 +5,9 @@
 //! - *Ctrl-C.* The terminal also sends it to the child, which may handle it. kvctl waits for the
 //!   child to exit.
 //! - *SIGTERM* reaches only kvctl, which forwards it.
-//! - *Forced termination.* The child receives SIGTERM and, after a grace period, SIGKILL. kvctl
-//!   does not terminate the child's own children.
-//! - *kvctl is killed.* A [guard](kvraft_process::command_guard) ends the child and its
-//!   descendants.
+//! - *A signal has ended the child,* or has told it to end. Its other processes are ended too, so
+//!   that none works on without the lock or the cluster.
+//! - *kvctl is killed.* A [guard](kvraft_process::command_guard) ends all these processes.
 
 use std::ffi::OsString;
 use std::io;
@@ -20,11 +19,10 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tokio::process::{Child, Command};
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::time::timeout;
 
 use crate::failure::{Exit, Failure};
 use crate::output;
-use kvraft_process::{command_guard, inherited};
+use kvraft_process::{Identity, command_guard, inherited};
 
 /// Creates the command with its arguments, ready for further settings.
 pub fn command(words: &[OsString]) -> Result<Command, Failure> {
@@ -32,6 +30,7 @@ pub fn command(words: &[OsString]) -> Result<Command, Failure> {
         words.split_first().ok_or_else(|| Failure::usage("there is no command to run"))?;
     let mut command = Command::new(program);
     inherited::as_given(command.as_std_mut());
+    command_guard::mark(command.as_std_mut()).map_err(Failure::failed)?;
     command.args(arguments).kill_on_drop(true);
     Ok(command)
 }
@@ -59,22 +58,26 @@ pub async fn wait(child: &mut Child) -> Result<u8, Failure> {
 async fn wait_forwarding_signals(child: &mut Child) -> io::Result<ExitStatus> {
     let mut interrupts = signal(SignalKind::interrupt())?;
     let mut terminations = signal(SignalKind::terminate())?;
-    loop {
+    let mut is_signalled = false;
+    let status = loop {
         tokio::select! {
-            result = child.wait() => return result,
+            biased;
             _ = interrupts.recv() => {}
             _ = terminations.recv() => send_sigterm(child),
+            status = child.wait() => break status?,
         }
+        is_signalled = true;
+    };
+    if is_signalled || status.signal().is_some() {
+        terminate(child, command_guard::GRACE).await?;
     }
+    Ok(status)
 }
 
-/// Terminates the child with SIGTERM and, after `grace`, SIGKILL.
-pub async fn terminate(child: &mut Child, grace: Duration) {
-    send_sigterm(child);
-    if timeout(grace, child.wait()).await.is_err() {
-        // Killing fails only if the child has just exited.
-        let _ = child.kill().await;
-    }
+/// Terminates the child and all its processes with SIGTERM and, after `grace`, SIGKILL.
+pub async fn terminate(child: &Child, grace: Duration) -> io::Result<()> {
+    let command = child.id().map(Identity::of).transpose()?.flatten();
+    command_guard::end(&Identity::of_self()?, command, grace).await
 }
 
 fn send_sigterm(child: &Child) {

@@ -27,8 +27,8 @@ const GRACE: Duration = Duration::from_secs(2);
 ///
 /// Waits for the lock without a time limit, then runs the command and returns its exit code. The
 /// lock is held by a lease that kvctl renews: if kvctl dies, the lock becomes free after --ttl. If
-/// the lease is lost, the command receives SIGTERM and 2 s later SIGKILL (sooner if --ttl is below
-/// 8 s), and kvctl exits with 1. Child processes of the command are not terminated.
+/// the lease is lost, every process of the command receives SIGTERM and 2 s later SIGKILL (sooner
+/// if --ttl is below 8 s), and kvctl exits with 1.
 ///
 /// A lock cannot stop a process that was suspended while its lease expired. Protect operations that
 /// must not happen twice with the fencing token, a number that increases from holder to holder: the
@@ -124,7 +124,8 @@ async fn run_command(
             output::warn(format!("the lock `{shown}` was lost: {lost}; terminating the command"));
         }
     }
-    subprocess::terminate(&mut spawned, GRACE.min(command.ttl / 4)).await;
+    let ended = subprocess::terminate(&spawned, GRACE.min(command.ttl / 4)).await;
+    ended.map_err(|error| Failure::failed(format!("cannot terminate the command: {error}")))?;
     Err(lock_lost(command))
 }
 

@@ -3,10 +3,15 @@
 //! The command would otherwise continue without the cluster or the lock that `kvctl` provided. The
 //! guard runs beside the command and not around it, so the command keeps its parent, its terminal
 //! and its signals. The guard exits with the command.
+//!
+//! A process whose parent has exited is no longer a descendant of the command. So the command also
+//! gets a mark in its environment, which such orphans have inherited.
 
-use std::io;
+use std::collections::BTreeSet;
+use std::ffi::OsStr;
 use std::process::{Command, Stdio};
 use std::time::Duration;
+use std::{env, io};
 
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
@@ -15,12 +20,33 @@ use crate::spawn::program;
 use crate::{Identity, Process, Signal, descendants, inherited};
 
 /// Time between SIGTERM and SIGKILL.
-const GRACE: Duration = Duration::from_secs(2);
+pub const GRACE: Duration = Duration::from_secs(2);
+
+/// Maximum number of searches for processes to kill, which may fork meanwhile.
+const KILL_ROUNDS: usize = 10;
+
+/// Wait for the processes of one round. Those of another user never end.
+const KILL_TIMEOUT: Duration = Duration::from_millis(100);
+
+/// Variable with one word for each `kvctl` around a process.
+pub(crate) const MARKS_VARIABLE: &str = "KVRAFT_WRAPPERS";
 
 #[derive(Serialize, Deserialize)]
 struct Guarded {
     owner: Identity,
     command: Identity,
+}
+
+fn mark_of(owner: &Identity) -> String {
+    format!("{}-{}", owner.pid, owner.start_time)
+}
+
+/// Marks `command` and all its processes as belonging to this process.
+pub fn mark(command: &mut Command) -> io::Result<()> {
+    let own = mark_of(&Identity::of_self()?);
+    let marks = Vec::from_iter(env::var(MARKS_VARIABLE).into_iter().chain([own]));
+    command.env(MARKS_VARIABLE, marks.join(" "));
+    Ok(())
 }
 
 /// Starts a guard for the child `pid` of this process. Must be called inside a tokio runtime.
@@ -45,32 +71,66 @@ pub async fn run(guarded: &str) -> io::Result<()> {
             ended = owner.ended() => drop(ended?),
         }
     }
-    // The descendants are listed first: once their parents have exited, nothing marks them.
-    let processes = with_descendants(vec![command])?;
-    send(&processes, Signal::Terminate);
-    let all_ended = async {
-        for process in &processes {
-            let _ = process.ended().await;
-        }
-    };
-    if timeout(GRACE, all_ended).await.is_err() {
-        send(&with_descendants(processes)?, Signal::Kill);
-    }
-    Ok(())
+    end(&owner, Some(command.identity), GRACE).await
 }
 
-fn with_descendants(mut processes: Vec<Process>) -> io::Result<Vec<Process>> {
+/// Ends every process of the command that `owner` has started, with SIGKILL after `grace`.
+pub async fn end(owner: &Identity, command: Option<Identity>, grace: Duration) -> io::Result<()> {
+    // The descendants are listed before their parents exit, because some may lack the mark.
+    let mut processes = find(owner, command.iter())?;
+    send(&processes, Signal::Terminate);
+    wait(&processes, grace).await;
+    for _ in 0..KILL_ROUNDS {
+        processes = find(owner, processes.iter().map(|process| &process.identity))?;
+        if processes.is_empty() {
+            return Ok(());
+        }
+        send(&processes, Signal::Kill);
+        wait(&processes, KILL_TIMEOUT).await;
+    }
+    let pids = Vec::from_iter(processes.iter().map(|process| process.pid().to_string()));
+    Err(io::Error::other(format!("these processes still run: {}", pids.join(", "))))
+}
+
+/// Returns the living processes that are `known` or have the mark of `owner`, with their
+/// descendants.
+fn find<'a>(
+    owner: &Identity,
+    known: impl Iterator<Item = &'a Identity>,
+) -> io::Result<Vec<Process>> {
     // The pid of a process that has exited may belong to another one.
-    processes.retain(|process| process.identity.is_alive().unwrap_or(false));
-    for ancestor in processes.iter().map(Process::pid).collect::<Vec<_>>() {
-        for pid in descendants::of(ancestor.cast_signed())? {
-            let is_known = processes.iter().any(|it| it.pid() == pid.cast_unsigned());
-            if !is_known && let Some(identity) = Identity::of(pid.cast_unsigned())? {
-                processes.extend(Process::of_identity(&identity)?);
-            }
+    let living = known.filter(|identity| identity.is_alive().unwrap_or(false));
+    let mut ancestors = Vec::from_iter(living.map(|identity| identity.pid.cast_signed()));
+    let mark = mark_of(owner);
+    for process in procfs::process::all_processes().map_err(io::Error::other)?.flatten() {
+        let variables = process.environ().unwrap_or_default();
+        let marks = variables.get(OsStr::new(MARKS_VARIABLE)).and_then(|marks| marks.to_str());
+        if marks.is_some_and(|marks| marks.split(' ').any(|word| word == mark)) {
+            ancestors.push(process.pid);
+        }
+    }
+    let mut pids = BTreeSet::new();
+    for ancestor in ancestors {
+        if pids.insert(ancestor) {
+            pids.extend(descendants::of(ancestor)?);
+        }
+    }
+    let mut processes = Vec::new();
+    for pid in pids {
+        if let Some(identity) = Identity::of(pid.cast_unsigned())? {
+            processes.extend(Process::of_identity(&identity)?);
         }
     }
     Ok(processes)
+}
+
+async fn wait(processes: &[Process], limit: Duration) {
+    let all_ended = async {
+        for process in processes {
+            let _ = process.ended().await;
+        }
+    };
+    let _ = timeout(limit, all_ended).await;
 }
 
 fn send(processes: &[Process], signal: Signal) {

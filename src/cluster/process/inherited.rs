@@ -66,6 +66,8 @@ pub fn clean(command: &mut Command) -> io::Result<&mut Command> {
     for name in SECRETS {
         command.env_remove(name);
     }
+    // A cluster outlives a wrapped command that has started it.
+    command.env_remove(crate::command_guard::MARKS_VARIABLE);
     let names = fs::read_dir("/proc/self/fd")?.flatten().map(|entry| entry.file_name());
     let open: Vec<RawFd> = names.filter_map(|name| name.to_str()?.parse().ok()).collect();
     let prepare = move || {
