@@ -1,10 +1,13 @@
 //! Leases: grants, revocations and requests about them.
 
+use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
 
 use super::call::Method;
+use super::pool::Pool;
+use super::survey::lacks_role;
 use super::{Client, Error, pb};
 use kvraft_types::LeaseId;
 
@@ -59,6 +62,22 @@ impl Client {
             keys: answer.keys,
         };
         Ok((answer.ttl >= 0).then(left))
+    }
+
+    /// Same as [`Client::leases`], but the list has every lease that was granted before the call.
+    ///
+    /// A member lists its leases without asking the leader, so a linearizable read on the same
+    /// member comes first. A member also catches up before it denies that read.
+    pub async fn current_leases(&self) -> Result<Vec<LeaseId>, Error> {
+        let key = Bytes::from_static(b"health");
+        let read = self.range(pb::RangeRequest { key, count_only: true, ..Default::default() });
+        if let Err(error) = read.await
+            && !lacks_role(&error)
+        {
+            return Err(error);
+        }
+        let member = Pool::new(vec![self.pool.pick().clone()]);
+        Client { pool: Rc::new(member), ..self.clone() }.leases().await
     }
 
     /// Returns all leases that the server knows. A leader sorts them by expiry, soonest first.

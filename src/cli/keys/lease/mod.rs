@@ -199,7 +199,7 @@ async fn ttl(global: &Global, command: Ttl) -> CommandResult {
 
 async fn list(global: &Global, command: List) -> CommandResult {
     let etcd = etcd_connection::client(global, &command.reach)?;
-    let leases = etcd.leases().await?;
+    let leases = etcd.current_leases().await?;
     let leases: Vec<String> = leases.into_iter().map(format_lease).collect();
     match global.output {
         Format::Json => output::json(&ListOutput { leases })?,
