@@ -82,8 +82,11 @@ pub async fn members_over_quota(cluster: &ClusterHandle) -> Vec<String> {
 }
 
 async fn at_endpoints(cluster: &ClusterHandle) -> Result<EtcdCluster, HandleError> {
-    let (client, _) = etcd_api::maintenance_client(cluster, Options::default().timeout).await?;
-    EtcdCluster::new(cluster, &client)
+    let timeout = Options::default().timeout;
+    let (client, directory) = etcd_api::maintenance_client(cluster, timeout).await?;
+    let mut store = EtcdCluster::new(cluster, &client)?;
+    store.tls = cluster.credentials(directory.as_ref())?;
+    Ok(store)
 }
 
 fn endpoints<'a>(store: &'a EtcdCluster, kvctl: &'a Kvctl, is_etcd: bool) -> Endpoints<'a> {

@@ -94,7 +94,7 @@ fn a_healthy_etcd_has_no_finding_and_each_trouble_has_one() {
     });
     assert_eq!((healthy.code, healthy.checks.len()), (0, 10), "{healthy:?}");
     assert!(healthy.has("hashes", "ok", "3 voters") && healthy.has("quota", "ok", "of 4.0 MiB"));
-    assert!(healthy.has("known-bugs", "ok", "still has failed-transaction"), "{healthy:?}");
+    assert!(healthy.has("known-bugs", "warn", "failed-transaction (#18667)"), "{healthy:?}");
 
     cluster.ok("chaos disk slow 2 200ms --for 10m");
     for _ in 0..4 {

@@ -1,6 +1,6 @@
 //! The final checks of `verify` on an etcd, and the manual's list of etcd's bugs.
 
-use kvraft_etcd_client::known_bugs::releases::{SCOPE, SECURITY_FIXES, SERIES};
+use kvraft_etcd_client::known_bugs::releases::{DATE, SCOPE, SECURITY_FIXES, SERIES};
 use serde_json::Value;
 
 use super::etcdctl;
@@ -57,7 +57,7 @@ fn the_manual_lists_each_known_bug_with_its_report_and_its_fixes() {
 fn the_manual_has_the_date_the_series_and_the_security_fixes() {
     let page = include_str!("../../../docs/etcd-versions.md");
     let row = |first: &str| page.lines().find(|it| it.starts_with(&format!("| {first}"))).unwrap();
-    assert!(page.contains(SCOPE));
+    assert!(page.contains(&format!("{SCOPE} as of {DATE}")));
     for series in &SERIES {
         let (major, minor) = series.newest.series();
         let support = series.support_ended.map_or("yes".to_owned(), |it| format!("ended {it}"));

@@ -5,11 +5,17 @@ use std::collections::BTreeSet;
 use super::examination::{Examination, Member};
 use crate::finding::DoctorCheck;
 use kvraft_advice::{Advice, Command};
-use kvraft_etcd_client::known_bugs::releases::{SCOPE, SECURITY_FIXES, Series};
+use kvraft_etcd_client::known_bugs::releases::{DATE, SCOPE, SECURITY_FIXES, Series};
 use kvraft_etcd_client::known_bugs::{self, KnownBug, Version};
+use kvraft_text::units::parse_date;
+use kvraft_text::unix_millis;
 
 const VERSIONS: &str = "versions";
 const KNOWN_BUGS: &str = "known-bugs";
+
+/// etcd releases patches about once a month, so an older list probably lacks one.
+const FRESH_DAYS: u64 = 30;
+const MILLIS_PER_DAY: u64 = 86_400_000;
 
 fn version(member: &Member) -> Option<&str> {
     let of_metrics =
@@ -44,19 +50,20 @@ pub fn check(examination: &Examination<'_>) -> Vec<DoctorCheck> {
         None => DoctorCheck::ok(VERSIONS, format!("etcd {}", versions.first().unwrap_or(&"?"))),
     };
     let mut checks = vec![mixed];
-    checks.extend(versions.iter().map(|version| check_bugs(version)));
+    let age = (unix_millis() / MILLIS_PER_DAY).saturating_sub(parse_date(DATE).unwrap_or(0));
+    checks.extend(versions.iter().map(|version| check_bugs(version, age)));
     checks.extend(unknown.filter(|_| versions.is_empty()).map(|it| it.obstacle().skip(KNOWN_BUGS)));
     checks
 }
 
 /// Warns unless the version is the newest patch of a supported series. The bugs that remain there
 /// need a new minor version, so every healthy cluster of this series has them.
-fn check_bugs(text: &str) -> DoctorCheck {
+fn check_bugs(text: &str, list_age_days: u64) -> DoctorCheck {
     let Some(version) = Version::parse(text) else {
         let finding = format!("not checked: `{text}` is no version of etcd");
         return DoctorCheck::warn(KNOWN_BUGS, finding, see_list("compare it with the list"));
     };
-    let scope = format!("kvctl's list covers {SCOPE}");
+    let scope = format!("kvctl's list covers {SCOPE} as of {DATE}");
     let Some(supported) = Series::supported_from(version).filter(|it| version <= it.newest) else {
         return DoctorCheck::ok(KNOWN_BUGS, format!("not checked: etcd {text} is newer; {scope}"));
     };
@@ -65,6 +72,11 @@ fn check_bugs(text: &str) -> DoctorCheck {
     if version == supported.newest {
         let all = bugs.iter().map(|bug| format!("{} ({})", bug.name, bug.reference()));
         let all = Vec::from_iter(all).join(", ");
+        if list_age_days > FRESH_DAYS {
+            let finding = format!("etcd {text} has {all}, and may lack newer fixes; {scope}");
+            let advice = "look for a later patch at https://github.com/etcd-io/etcd/releases";
+            return DoctorCheck::warn(KNOWN_BUGS, finding, advice);
+        }
         let finding = format!("etcd {text} is the newest patch, and still has {all}; {scope}");
         return DoctorCheck::ok(KNOWN_BUGS, finding);
     }
@@ -107,33 +119,35 @@ mod tests {
     #[test]
     fn only_the_newest_patch_of_a_supported_series_passes() {
         for (version, part, newest) in [
-            ("3.3.27", "has no support;", "3.5.36"),
-            ("3.4.45", "has no support since 2026-06-01", "3.5.36"),
-            ("3.5.2", "crash-under-load (#13766)", "3.5.36"),
-            ("3.5.30", "fixes for GHSA-3wh4-j44w-pg92, GHSA-xg4h-6gfc-h4m8;", "3.5.36"),
-            ("3.6.1", "future-watch (#20221)", "3.6.17"),
-            ("3.6.9", "fixes for CVE-2026-44283", "3.6.17"),
-            ("3.7.0", "fixes for GHSA-xg4h-6gfc-h4m8;", "3.7.4"),
-            ("3.7.3", "3.7.3 has double-snapshot (#18055), removed-leader-read", "3.7.4"),
+            ("3.3.27", "has no support;", "3.5.37"),
+            ("3.4.45", "has no support since 2026-06-01", "3.5.37"),
+            ("3.5.2", "crash-under-load (#13766)", "3.5.37"),
+            ("3.5.30", "fixes for GHSA-3wh4-j44w-pg92, GHSA-xg4h-6gfc-h4m8,", "3.5.37"),
+            ("3.6.1", "future-watch (#20221)", "3.6.18"),
+            ("3.6.9", "fixes for CVE-2026-44283", "3.6.18"),
+            ("3.7.0", "fixes for GHSA-xg4h-6gfc-h4m8,", "3.7.5"),
+            ("3.7.4", "etcd-io/etcd#23024; it has double-snapshot (#18055)", "3.7.5"),
         ] {
-            let check = check_bugs(version);
+            let check = check_bugs(version, 0);
             assert_eq!(check.verdict, CheckStatus::Warn, "{check:?}");
             assert!(check.finding.contains(part) && check.finding.contains(SCOPE), "{check:?}");
             assert!(format!("{:?}", check.advice).contains(&format!("to {newest} ")), "{check:?}");
-            assert_eq!(check_bugs(newest).verdict, CheckStatus::Ok);
+            assert_eq!(check_bugs(newest, FRESH_DAYS).verdict, CheckStatus::Ok);
+            let outdated = check_bugs(newest, FRESH_DAYS + 1);
+            assert!(outdated.verdict == CheckStatus::Warn && !outdated.finding.contains("newest"));
         }
     }
 
     #[test]
     fn a_finding_says_what_the_list_cannot_know() {
         for (version, verdict, part) in [
-            ("3.6.17", CheckStatus::Ok, "#18667, fixed in 3.7.0"),
-            ("3.7.4", CheckStatus::Ok, "#18055, no fix known"),
+            ("3.6.18", CheckStatus::Ok, "#18667, fixed in 3.7.0"),
+            ("3.7.5", CheckStatus::Ok, "#18055, no fix known"),
             ("3.5.99", CheckStatus::Ok, "not checked"),
             ("3.8.0", CheckStatus::Ok, "not checked"),
             ("next", CheckStatus::Warn, "not checked"),
         ] {
-            let check = check_bugs(version);
+            let check = check_bugs(version, 0);
             assert!(check.verdict == verdict && check.finding.contains(part), "{check:?}");
         }
     }
