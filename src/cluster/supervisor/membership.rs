@@ -30,6 +30,7 @@ use super::admin_client::{AdminClient, GoalError, MembershipGoal, time_left};
 use super::cluster::Cluster;
 use super::engine::JoinOrder;
 use super::events::{ClusterEvent, Removal};
+use super::launch::assign_chosen_ports;
 use super::leadership::Leadership;
 use super::node_actions::START_TIMEOUT;
 use super::nodes::{Nodes, SupervisedNode};
@@ -266,8 +267,11 @@ impl Membership {
         let members = [&view.voters, &view.learners, &view.outgoing].into_iter().flatten();
         let above = members.copied().max().unwrap_or_default().max(view.last_member);
 
-        let reserved = self.cluster.state_mut().reserve(&self.cluster.directory, above);
-        let id = reserved.map_err(Refusal::passed)?;
+        // A refusal must not use up the id.
+        let mut state = self.cluster.state().clone();
+        let id = state.reserve(&self.cluster.directory, above).map_err(Refusal::passed)?;
+        assign_chosen_ports(&self.cluster.directory, &mut state, id)?;
+        *self.cluster.state_mut() = state;
         let node = SupervisedNode::of(&self.cluster.state().nodes[&id], &self.cluster.config());
         self.nodes.table.borrow_mut().insert(id, node);
         self.cluster.record_event(Some(id), ClusterEvent::MemberJoining);

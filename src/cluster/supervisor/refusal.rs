@@ -120,6 +120,12 @@ pub(crate) enum Refusal {
     ChangeInProgress,
     #[error("the cluster already has the maximum of {limit} nodes")]
     TooManyNodes { limit: u32 },
+    #[error(
+        "{address}, the chosen port for node {node}, is in use: free it, or list the port of each \
+         node in {}",
+        file.display()
+    )]
+    ChosenPortTaken { node: NodeId, address: SocketAddr, file: PathBuf },
     #[error("node {0} has already been added")]
     AlreadyAdded(NodeId),
     #[error("node {0} is already a voter")]

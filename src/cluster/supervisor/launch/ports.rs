@@ -283,12 +283,12 @@ impl Ports {
 }
 
 /// Returns the path of `ports.toml`.
-fn path(directory: &ClusterDirectory) -> std::path::PathBuf {
+pub(super) fn path(directory: &ClusterDirectory) -> std::path::PathBuf {
     directory.path().join("ports.toml")
 }
 
 /// Reads the ports chosen for the cluster in `directory`.
-fn read(directory: &ClusterDirectory) -> Result<Ports, LaunchError> {
+pub(super) fn read(directory: &ClusterDirectory) -> Result<Ports, LaunchError> {
     let path = path(directory);
     match path.exists() {
         true => Ok(read_toml(&path)?),
