@@ -81,6 +81,7 @@ impl GlobalArguments {
         let remote = Remote::new(self.remote, endpoints.as_deref().filter(|_| self.name.is_none()));
         let mut remote =
             remote.map_err(|why| Failure::usage(format!("KVRAFT_ENDPOINTS: {why}")))?;
+        remote.has_name = self.name.is_some();
         // In the environment, another cluster may be the default.
         remote.is_named = self.name.is_some() && (name.is_some() || endpoints.is_some());
         let name = match (self.name, name) {

@@ -24,7 +24,8 @@ use kvraft_types::NodeId;
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub fn job(command: FaultArgs) -> Job {
-    Job::new(Needs::SUPERVISOR, command, run)
+    let may_last = command.options.yes;
+    Job::new(Needs::SUPERVISOR, command, run).destructive(may_last)
 }
 
 async fn run(global: &Global, command: FaultArgs) -> CommandResult {

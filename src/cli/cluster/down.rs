@@ -10,6 +10,7 @@ use crate::common::job::{Job, Needs};
 use crate::common::units::parse_positive_duration;
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format, Progress};
+use kvraft_config::ClusterConfig;
 use kvraft_supervisor::launch::{self, LaunchError, ShutdownReport};
 
 /// Stop every node and the supervisor, and verify that nothing is left running
@@ -28,6 +29,9 @@ pub struct Down {
     /// Remove the cluster with all its data
     #[arg(long)]
     pub purge: bool,
+    /// Remove the cluster even if it is protected
+    #[arg(long, requires = "purge")]
+    pub yes: bool,
     /// Time between SIGTERM and SIGKILL
     #[arg(long, value_name = "TIME", value_parser = parse_positive_duration)]
     pub grace: Option<Duration>,
@@ -43,12 +47,20 @@ struct ClusterDownOutput<'a> {
 }
 
 pub fn job(command: Down) -> Job {
+    let purges = command.purge;
     Job::new(Needs::LocalCluster, command, run)
+        .destructive(purges)
         .instead(|_, services, hosts| services.stop_all(hosts))
 }
 
 async fn run(global: &Global, command: Down) -> CommandResult {
     let directory = global.cluster().directory()?;
+    let config = ClusterConfig::read(&directory.cluster_toml());
+    if command.purge && !command.yes && config.is_ok_and(|config| config.protected) {
+        let why = format!("the cluster `{}` is protected, so it was not removed", global.name);
+        let purge = global.command("cluster down --purge --yes");
+        return Err(Failure::failed(why).suggest("to remove it with all its data", purge));
+    }
     let progress = Progress::spinner(format!("taking the cluster `{}` down", global.name));
     if let Ok(Some(pid)) = launch::kill_paused_supervisor(&directory).await {
         output::note(format!("the supervisor (process {pid}) was stopped; a new one takes over"));

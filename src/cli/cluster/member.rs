@@ -134,7 +134,7 @@ pub struct Remove {
 pub fn job(command: Member) -> Job {
     let is_list = matches!(command, Member::List(_));
     let job = Job::new(Needs::SUPERVISOR, command, run).also_on_any_etcd();
-    if is_list { job } else { job.changing_members() }
+    if is_list { job } else { job.changing_members().destructive(true) }
 }
 
 async fn run(global: &Global, command: Member) -> CommandResult {

@@ -13,6 +13,7 @@ use crate::failure::{CommandResult, Exit, Failure, explanation};
 use crate::{Global, output};
 use kvraft_handle::{ClusterHandle, HandleError};
 use kvraft_supervisor::engine::Feature;
+use kvraft_supervisor::launch::has_endpoint;
 
 /// Time limit for finding out whether the endpoints belong to an etcd, which only advice needs.
 const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(2);
@@ -67,6 +68,8 @@ pub struct Job {
     has_own_cluster: bool,
     /// True if it changes the members or the leader, which Ctrl-C does not take back.
     changes_members: bool,
+    /// True if it destroys something, so there must be no doubt about which cluster is meant.
+    is_destructive: bool,
 }
 
 impl Job {
@@ -84,6 +87,7 @@ impl Job {
             works_on_any_etcd: false,
             has_own_cluster: false,
             changes_members: false,
+            is_destructive: false,
         }
     }
 
@@ -115,11 +119,19 @@ impl Job {
         Job { changes_members: true, ..self }
     }
 
+    pub fn destructive(self, is_destructive: bool) -> Job {
+        Job { is_destructive, ..self }
+    }
+
     /// Runs the command, with a supervisor of its own if it needs one for its endpoints.
     pub async fn run(self, global: &Global) -> CommandResult {
         let remote = &global.remote;
         if !remote.replaces_local_cluster() && remote.has_exec() {
             return Err(Failure::usage("--exec needs --endpoints"));
+        }
+        global.tls.check_key()?;
+        if self.is_destructive {
+            self.check_selection(global)?;
         }
         let runs_here = !remote.replaces_local_cluster()
             || match self.needs {
@@ -155,6 +167,32 @@ impl Job {
             outcome = self.run_attached(global.clone(), attached.map_err(Failure::from)) => outcome,
             () = interrupt.signalled(), if !handles_interrupt => Err(interrupted),
         }
+    }
+
+    /// Refuses a name or endpoints that the command would ignore.
+    fn check_selection(&self, global: &Global) -> Result<(), Failure> {
+        let remote = &global.remote;
+        if remote.is_on_command_line() && remote.has_name {
+            return Err(Failure::usage("--name and the endpoints both select a cluster: omit one"));
+        }
+        let ignores_endpoints = match self.needs {
+            Needs::Nodes | Needs::Anything | Needs::NoCluster => false,
+            Needs::LocalCluster | Needs::NodeFiles => !remote.is_explicit(),
+            Needs::Supervisor(_) | Needs::Session | Needs::Hosts => {
+                !remote.replaces_local_cluster()
+            }
+        };
+        if ignores_endpoints
+            && let Ok(directory) = global.cluster().directory()
+            && directory.path().exists()
+            && !remote.endpoints.iter().all(|endpoint| has_endpoint(&directory, endpoint))
+        {
+            let name = &global.name;
+            let why = format!("KVRAFT_ENDPOINTS selects another cluster than `{name}`");
+            let advice = format!("to use `{name}` of this machine, add --name {name}");
+            return Err(Failure::usage(why + ", so nothing was changed").next(advice));
+        }
+        Ok(())
     }
 
     /// Refuses a command that cannot work with the endpoints, and names what does.
@@ -221,7 +259,7 @@ impl Job {
 }
 
 /// True if the selected cluster exists on this machine. Commands that need a cluster's files then
-/// ignore the endpoints in the environment, as they did in every release, and say so.
+/// ignore the endpoints in the environment, and say so.
 fn prefers_local(global: &Global) -> bool {
     let exists = global.cluster().directory().is_ok_and(|it| it.path().exists());
     if exists {

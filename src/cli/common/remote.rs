@@ -38,6 +38,8 @@ pub struct RemoteArguments {
 pub struct Remote {
     pub endpoints: Vec<Endpoint>,
     arguments: RemoteArguments,
+    /// True if the command line has `--name`.
+    pub(crate) has_name: bool,
     /// True if `--name` overrides a cluster in the environment.
     pub(crate) is_named: bool,
     /// Result of [`Global::cluster`]. It is here because that released struct gains no field.

@@ -38,6 +38,19 @@ impl TlsOptions {
         all.into_iter().filter_map(given).collect()
     }
 
+    /// Refuses `--key` without a certificate. A command that connects to no node would ignore it,
+    /// though the user has probably meant it as a filter.
+    pub(crate) fn check_key(&self) -> Result<(), Failure> {
+        let has_variable = std::env::var_os(CERTIFICATE_VARIABLE).is_some();
+        match &self.private_key {
+            Some(key) if self.cert.is_none() && !(has_variable && key.exists()) => {
+                Err(Failure::usage("--cert and --key must be given together")
+                    .next("--key is the private key for TLS, and selects no key of the store"))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Returns the credentials for the cluster in `directory`, or else for explicit endpoints. Like
     /// `KVRAFT_ENDPOINTS`, the environment does not apply to a cluster that was found by its name.
     pub fn credentials(

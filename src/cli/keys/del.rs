@@ -72,7 +72,7 @@ struct RangeOutput {
 }
 
 pub fn job(command: Del) -> Job {
-    Job::new(Needs::Nodes, command, run)
+    Job::new(Needs::Nodes, command, run).destructive(true)
 }
 
 async fn run(global: &Global, command: Del) -> CommandResult {

@@ -50,7 +50,7 @@ struct CompactOutput {
 }
 
 pub fn job(command: Compact) -> Job {
-    Job::new(Needs::Nodes, command, run)
+    Job::new(Needs::Nodes, command, run).destructive(true)
 }
 
 async fn run(global: &Global, command: Compact) -> CommandResult {

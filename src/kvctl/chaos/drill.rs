@@ -113,7 +113,7 @@ struct Session<'a> {
 }
 
 pub fn job(command: DrillCommand) -> Job {
-    Job::new(Needs::NoCluster, command, run)
+    Job::new(Needs::LocalCluster, command, run).destructive(true)
 }
 
 async fn run(global: &Global, command: DrillCommand) -> CommandResult {

@@ -98,7 +98,7 @@ struct NodeVersion<'a> {
 }
 
 pub fn job(command: Upgrade) -> Job {
-    Job::new(Needs::LocalCluster, command, run)
+    Job::new(Needs::LocalCluster, command, run).destructive(true)
 }
 
 async fn run(global: &Global, command: Upgrade) -> CommandResult {

@@ -329,9 +329,10 @@ impl Verify {
 }
 
 pub fn job(command: Verify) -> Job {
+    let may_last = command.yes;
     match command.cluster.up {
         true => Job::new(Needs::NoCluster, command, run).with_own_cluster(),
-        false => Job::new(Needs::Session, command, run).also_on_any_etcd(),
+        false => Job::new(Needs::Session, command, run).also_on_any_etcd().destructive(may_last),
     }
 }
 

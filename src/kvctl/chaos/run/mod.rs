@@ -109,9 +109,10 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(120);
 pub const CLOCK_ERROR_MILLIS: u64 = 5;
 
 pub fn job(command: Run) -> Job {
+    let may_last = command.yes;
     match command.up || command.list {
         true => Job::new(Needs::NoCluster, command, run).with_own_cluster(),
-        false => Job::new(Needs::Session, command, run),
+        false => Job::new(Needs::Session, command, run).destructive(may_last),
     }
 }
 
