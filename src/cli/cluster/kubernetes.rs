@@ -1,7 +1,7 @@
 //! The option `--kubernetes`: an API server on a temporary cluster.
 
 use std::cell::OnceCell;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use crate::common::variables::{endpoints, tls_files, urls};
 use crate::failure::{Exit, Failure};
@@ -21,6 +21,9 @@ const HOW_TO_GET: [&str; 3] = [
     "or download it: https://kubernetes.io/releases/download/",
 ];
 
+/// File through which a program in a pod reaches the pod's own cluster.
+const POD_TOKEN: &str = "/var/run/secrets/kubernetes.io/serviceaccount/token";
+
 /// Applies the settings of `ops/kube-apiserver.toml`, which gives their reasons.
 pub fn adapt(config: &mut ClusterConfig) {
     config.storage.history = Retention::All;
@@ -39,6 +42,7 @@ impl Launcher {
         let program = find_program().map_err(|error| {
             HOW_TO_GET.into_iter().fold(Failure::failed(error.to_string()), Failure::next)
         })?;
+        refuse_pod(Path::new(POD_TOKEN))?;
         Ok(Launcher { program, bootstrap: OnceCell::new() })
     }
 
@@ -82,6 +86,16 @@ impl Launcher {
     }
 }
 
+/// Some clients prefer a pod's token to any kubeconfig, and would change the real cluster.
+fn refuse_pod(token: &Path) -> Result<(), Failure> {
+    if !token.exists() {
+        return Ok(());
+    }
+    let why =
+        "this pod has a service account's token, so the command could act on the real cluster";
+    Err(Failure::usage(why).next("run the pod with `automountServiceAccountToken: false`"))
+}
+
 /// Gives a named client a kubeconfig, and returns its path, if the cluster has an API server.
 pub async fn add_client(
     supervisor: &SupervisorClient,
@@ -114,5 +128,19 @@ impl From<ServerError> for Failure {
     fn from(error: ServerError) -> Failure {
         let failure = Failure::new(Exit::Undecided, format!("{error}, so nothing was tested"));
         Failure { log: error.log().to_owned(), ..failure }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mounted_token_is_refused() {
+        let directory = tempfile::tempdir().unwrap();
+        let token = directory.path().join("token");
+        assert!(refuse_pod(&token).is_ok());
+        std::fs::write(&token, "").unwrap();
+        assert!(refuse_pod(&token).is_err());
     }
 }
