@@ -88,7 +88,7 @@ impl Drop for Home {
     fn drop(&mut self) {
         let owner = Caller::default().with_variable("KVRAFT_HOME", self.path());
         for name in owner.run("cluster list -o name").out.lines() {
-            owner.run(&format!("--name {name} cluster down --purge --grace 10ms"));
+            owner.run(&format!("--name {name} cluster down --purge --yes --grace 10ms"));
         }
     }
 }

@@ -82,7 +82,7 @@ fn an_interrupted_run_has_a_verdict_and_a_killed_run_leaves_no_fault() {
 #[ignore = "slow"]
 fn an_interrupted_member_change_leaves_the_same_voters() {
     let cluster = TestCluster::local(3);
-    let run = start_run(&cluster, "--faults member,isolate --seed 1 -o json");
+    let run = start_run(&cluster, "--faults member,isolate --yes --seed 1 -o json");
     wait_until("one voter has come and gone, and another node joins", || {
         let status = cluster.json("cluster status");
         status["nodes"][3]["node"].as_u64() > Some(4)
@@ -106,8 +106,9 @@ fn random_faults_and_scenarios_compact_and_defragment() {
     let report = |field: &str| {
         cluster.json("cluster status")["nodes"][0]["report"][field].as_u64().unwrap_or(0)
     };
-    let verify = ["verify", "--faults", "compact,defrag", "--workloads", "cas,watch", "--rate=50"];
-    for (arguments, code) in [(&["chaos", "run", &scenario][..], 130), (&verify, 0)] {
+    let verify =
+        ["verify", "--yes", "--faults=compact,defrag", "--workloads", "cas,watch", "--rate=50"];
+    for (arguments, code) in [(&["chaos", "run", &scenario, "--yes"][..], 130), (&verify, 0)] {
         let snapshot = report("snapshot_index");
         let old = cluster.json("put key old")["revision"].to_string();
         cluster.ok("put key new");

@@ -189,7 +189,7 @@ fn voters_that_forget_a_term() {
 #[ignore = "slow"]
 fn a_lie_that_no_fault_explains() {
     let cluster = TestCluster::start(Kind::Byzantine, 4);
-    cluster.ok("chaos liar 3 --equivocate");
+    cluster.ok("chaos liar 3 --yes --equivocate");
     let file = cluster.path().join("default/events.jsonl");
     let events = || fs::read_to_string(&file).unwrap();
     wait_until("the liar is not convicted", || {

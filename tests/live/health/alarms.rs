@@ -127,7 +127,7 @@ fn assert_differing_states_are_named(cluster: &TestCluster, key: &str) {
 #[test]
 fn a_lying_leader_makes_the_states_differ() {
     let cluster = TestCluster::builder(Kind::Local, 3).steady_leader().start();
-    cluster.enforce(|| drop(cluster.ok("chaos liar leader --equivocate")));
+    cluster.enforce(|| drop(cluster.ok("chaos liar leader --yes --equivocate")));
     cluster.ok("put key value");
     assert_differing_states_are_named(&cluster, "key");
 }

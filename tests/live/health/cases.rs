@@ -51,7 +51,7 @@ fn faults_of(kind: &str) -> &'static [&'static str] {
         "disk-forget" => &["disk forget all"],
         "disk-tear" => &["disk tear all"],
         "corrupt" => &["corrupt minority"],
-        "liar" => &["liar 3 --vote-selectively"],
+        "liar" => &["liar 3 --vote-selectively --yes"],
         other => panic!("no case injects `{other}`"),
     }
 }
@@ -269,7 +269,7 @@ fn a_crowd_that_takes_all_connections_is_an_overload_that_keeps_the_node_in_serv
 #[test]
 fn a_quorum_that_needs_the_votes_of_a_liar_is_none() {
     let cluster = TestCluster::start(Kind::Byzantine, 4);
-    cluster.ok("chaos liar 4 --vote-selectively");
+    cluster.ok("chaos liar 4 --yes --vote-selectively");
     cluster.ok("chaos isolate 1");
     super::assert_health(&cluster, "", "not-ready", "a liar and an isolated node");
 }

@@ -136,7 +136,7 @@ fn a_long_lease_is_revoked_at_once() {
             .await
             .unwrap();
         cluster.ok("lease grant 3600 --id 8");
-        cluster.ok("chaos client revoke-leases app");
+        cluster.ok("chaos client revoke-leases app --yes");
         cluster.ok("chaos wait 1 --ended");
         let left = cluster.ok("lease list -o name");
         assert!(left.lines().count() == 1 && left.trim().ends_with('8'), "{left}");

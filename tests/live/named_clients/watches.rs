@@ -137,12 +137,12 @@ fn a_watch_falls_behind_a_real_compaction_with_the_operators_rights() {
         let app = app.with_token(Some(&app.authenticate("reader", "secret").await.unwrap()));
         let mut stream = app.watch(false).await.unwrap();
         stream.create_and_wait(key("a")).await;
-        cluster.ok("chaos client compact-watch app");
+        cluster.ok("chaos client compact-watch app --yes");
         let delivered = [app.set("a", "1").await, app.set("a", "2").await];
         assert_eq!(stream.revisions(2).await, delivered);
         cluster.fails(4, "chaos wait 1", "never fired: cannot compact");
 
-        cluster.ok("chaos client compact-watch app --user root:secret");
+        cluster.ok("chaos client compact-watch app --yes --user root:secret");
         let (revision, last) = (app.set("a", "3").await, app.set("a", "4").await);
         let end = stream.next().await.unwrap();
         assert_eq!((end.canceled, end.compact_revision, end.events.len()), (true, last, 0));

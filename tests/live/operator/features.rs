@@ -102,7 +102,7 @@ impl Feature {
             Feature::NameClient => "kvctl env --client app",
             Feature::DisturbClient(fault) => &format!("kvctl chaos client {} app", word(fault)),
             Feature::Fork => "kvctl cluster fork twin",
-            Feature::RemoveFork => "kvctl --name twin down --purge",
+            Feature::RemoveFork => "kvctl --name twin down --purge --yes",
             Feature::Verify => "kvctl verify --duration 2s --faults none --clients 4 --rate 100",
             Feature::Doctor => "kvctl doctor",
             Feature::DoctorAtEndpoints => "at_endpoints doctor",

@@ -351,6 +351,7 @@ impl Model {
                 if *fault == NodeFault::Corrupt {
                     // The damaged entry may exist only on the other nodes of one quorum.
                     require(is_short && nodes.len() == 1 && self.is_healthy())?;
+                    require(self.voters_in(&self.members()).len() > 1)?;
                 }
                 for node in nodes {
                     if self.inject_into_node(*fault, *node)? == Outcome::Refused {

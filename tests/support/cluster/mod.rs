@@ -193,7 +193,7 @@ impl TestCluster {
 
     /// Makes `node` contradict its votes, and writes until the cluster has the evidence.
     pub fn convict(&self, node: u64) {
-        self.ok(&format!("chaos liar {node} --equivocate --forget-votes"));
+        self.ok(&format!("chaos liar {node} --yes --equivocate --forget-votes"));
         wait_until("the liar is not convicted", || {
             self.ok("put convict it");
             self.status()["convicted"] == serde_json::json!([node])

@@ -44,7 +44,7 @@ fn repair(cluster: &TestCluster, drill: Background, repair: &[String]) {
 }
 
 fn start(cluster: &TestCluster, exercise: &str) -> Background {
-    cluster.spawn(&format!("chaos drill --within 500ms -o json --exercise {exercise}"))
+    cluster.spawn(&format!("chaos drill --yes --within 500ms -o json --exercise {exercise}"))
 }
 
 fn wait_for_alarm(cluster: &TestCluster) {
@@ -74,7 +74,8 @@ fn a_full_quota_is_repaired_only_by_all_three_steps() {
     assert!(!drill.has_exited());
     repair(&cluster, drill, &[block("The quota is full", 0)]);
 
-    let unrepaired = cluster.run("chaos drill --within 1s --patience 1s --exercise full-quota");
+    let unrepaired =
+        cluster.run("chaos drill --yes --within 1s --patience 1s --exercise full-quota");
     assert_eq!(unrepaired.code, 4, "{}{}", unrepaired.out, unrepaired.err);
     cluster.ok("put a 1");
 }
@@ -92,8 +93,9 @@ fn a_full_quota_is_raised() {
 #[ignore = "needs etcd"]
 fn lost_disks_are_given_back_or_replaced_with_etcdctl() {
     let cluster = three_members("--pre-vote");
-    cluster.fails(1, "chaos drill --exercise full-quota", "--quota-backend");
-    let unrepaired = cluster.run("chaos drill --within 1s --patience 1s --exercise lost-quorum");
+    cluster.fails(1, "chaos drill --yes --exercise full-quota", "--quota-backend");
+    let unrepaired =
+        cluster.run("chaos drill --yes --within 1s --patience 1s --exercise lost-quorum");
     assert!(unrepaired.out.contains("not in time"), "{}{}", unrepaired.out, unrepaired.err);
     assert!(unrepaired.code == 4 && unrepaired.out.contains("no acknowledged writes"));
     let add_again = |node| block_for(node, "Add a member again", 0);

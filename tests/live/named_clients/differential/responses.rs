@@ -155,7 +155,7 @@ fn a_watch_falls_behind_a_compaction_as_in_etcd() {
         for format in FORMATS {
             let mut injected = Caller::new(relayed, format).stream("watch", &[WATCH_A]).await;
             injected.next().await;
-            cluster.ok("chaos client compact-watch app");
+            cluster.ok("chaos client compact-watch app --yes");
             let direct = Caller::new(&direct[0], format);
             for _ in 0..2 {
                 direct.value("kv/put", PUT_A).await;
