@@ -30,7 +30,8 @@ pub fn command(words: &[OsString]) -> Result<Command, Failure> {
         words.split_first().ok_or_else(|| Failure::usage("there is no command to run"))?;
     let mut command = Command::new(program);
     inherited::as_given(command.as_std_mut());
-    command_guard::mark(command.as_std_mut()).map_err(Failure::failed)?;
+    command_guard::mark(command.as_std_mut())
+        .map_err(|error| Failure::failed(format!("cannot prepare the command: {error}")))?;
     command.args(arguments).kill_on_drop(true);
     Ok(command)
 }
