@@ -5,11 +5,13 @@
 pub mod carry;
 pub mod connection_limit;
 pub mod http_client;
+pub mod local_users;
 pub mod login;
 pub mod memory_budget;
 pub mod pacer;
 pub mod rate_limit;
 pub mod resolver;
+pub mod socket_owner;
 pub mod stall_timer;
 pub mod sync;
 pub mod tls;

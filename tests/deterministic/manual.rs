@@ -6,8 +6,16 @@ use std::path::{Path, PathBuf};
 use regex::Regex;
 
 /// Files and directories with Markdown, relative to the package, in which tests run.
-const PLACES: &[&str] =
-    &["README.md", "CONTRIBUTING.md", "docs", "ops", "dashboards", "schema", "tests"];
+const PLACES: &[&str] = &[
+    "README.md",
+    "CHANGELOG.md",
+    "CONTRIBUTING.md",
+    "docs",
+    "ops",
+    "dashboards",
+    "schema",
+    "tests",
+];
 
 /// Pages that need commit hashes: a measurement names its commit, and so do a release's fixtures.
 const PAGES_WITH_HASHES: &[&str] = &["docs/benchmarks.md", "tests/released/README.md"];
@@ -88,7 +96,7 @@ fn no_page_names_a_commit() {
             found.extend(hashes(&text).iter().map(|hash| format!("{}: {hash}", page.display())));
         }
     }
-    assert!(found.is_empty(), "name a release as docs/compatibility.md does: {found:#?}");
+    assert!(found.is_empty(), "name a release as CHANGELOG.md does: {found:#?}");
 }
 
 #[test]

@@ -1,16 +1,17 @@
 #!/usr/bin/env bash
 # make upgrade: a running cluster of a released version is upgraded to this one, node by node, while
-# clients of both versions work and their histories are checked. RELEASE is 73e5af1 (the default)
+# clients of both versions work and their histories are checked. RELEASE is 794f372 (the default)
 # or an earlier one. RELEASE_PROGRAMS=DIR names its programs, instead of building them.
 # shellcheck source=ops/make/common.sh
 . "$(dirname "$0")/../common.sh"
 
-latest_release=73e5af1
+latest_release=794f372
 release=${RELEASE:-$latest_release}
 case $release in
 030d7f8*) RELEASED_VERSION=4 ;;
 808c060* | 5bed07a* | 504835f*) RELEASED_VERSION=6 ;;
 271d8ce* | dcd5daf* | 73e5af1*) RELEASED_VERSION=7 ;;
+794f372*) RELEASED_VERSION=8 ;;
 *) die "$release is not a release: set RELEASE to the name of a folder in tests/released" ;;
 esac
 LATEST_VERSION=$(sed -n 's/^pub const LATEST_VERSION: u16 = \(.*\);/\1/p' src/store/kv/version.rs)

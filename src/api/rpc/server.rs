@@ -11,6 +11,7 @@ use tokio::task::{JoinError, JoinSet};
 use super::{ConnectionMemory, Limits, Listener, Socket, Stream, serve_within};
 use kvraft_config::Address;
 use kvraft_net::connection_limit::{Connection, Connections};
+use kvraft_net::local_users::LocalUsers;
 use kvraft_net::rate_limit::LogThrottle;
 use kvraft_net::tls::{AcceptError, Acceptor, Remote, until_rejected};
 
@@ -61,6 +62,7 @@ pub struct Server {
     log_throttle: LogThrottle,
     slots: Rc<Connections>,
     acceptor: Option<Rc<Acceptor>>,
+    local_users: LocalUsers,
     /// Listeners that take the place of one whose file is lost.
     successors: Option<Receiver<Listener>>,
 }
@@ -96,6 +98,7 @@ impl Server {
             log_throttle,
             slots,
             acceptor: None,
+            local_users: LocalUsers::Everyone,
             successors: None,
         }
     }
@@ -103,6 +106,11 @@ impl Server {
     /// Passes TCP connections through `acceptor`.
     pub fn with_tls(self, acceptor: Rc<Acceptor>) -> Server {
         Server { acceptor: Some(acceptor), ..self }
+    }
+
+    /// Closes the TCP connections without TLS of all other users.
+    pub fn only_for(self, local_users: LocalUsers) -> Server {
+        Server { local_users, ..self }
     }
 
     /// Returns the server's address, and the way to give it a new listener there.
@@ -152,11 +160,14 @@ impl Server {
                 },
             };
             if let Some((socket, slot)) = established {
-                let (remote, limits) = (socket.remote(), self.options.limits);
-                let client =
-                    Remote { address: socket.remote_address(), certificate: remote.clone() };
+                let client = socket.other_end();
+                if client.plain.is_some_and(|ends| self.local_users.check_client(ends).is_err()) {
+                    self.warn("closed a connection: it is not from the cluster's owner");
+                    continue;
+                }
+                let remote = client.certificate.clone();
                 let (capability, memory) = bootstrap(client);
-                let served = serve_within(socket, capability, limits, memory);
+                let served = serve_within(socket, capability, self.options.limits, memory);
                 connections.spawn_local(async move {
                     tokio::select! {
                         ended = served.with_slot(Rc::clone(&slot)) => TaskEnd::Closed(ended),

@@ -9,7 +9,7 @@ use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::Stream;
-use kvraft_net::tls::{Credentials, MaybeTlsStream, Protocol, RemoteCertificate};
+use kvraft_net::tls::{Credentials, MaybeTlsStream, Protocol, Remote, RemoteCertificate};
 
 /// Stream of one connection, with or without TLS.
 #[derive(Debug)]
@@ -60,15 +60,18 @@ impl Socket {
         }
     }
 
-    /// Describes the other end: its IP address and port, or its user and process.
-    pub fn remote_address(&self) -> String {
-        let address = match &self.inner {
-            Inner::Tls(stream) => return stream.borrow().remote_address(),
-            Inner::Plain(Stream::Tcp(stream)) => stream.peer_addr().map(|it| it.to_string()),
-            Inner::Plain(Stream::Unix(stream)) => (stream.peer_cred())
-                .map(|it| format!("uid {} pid {}", it.uid(), it.pid().unwrap_or_default())),
-        };
-        address.unwrap_or_default()
+    /// Describes the other end. The address of a Unix socket is its user and process.
+    pub fn other_end(&self) -> Remote {
+        match &self.inner {
+            Inner::Tls(stream) => stream.borrow().other_end(),
+            Inner::Plain(Stream::Tcp(stream)) => Remote::of_plain(stream),
+            Inner::Plain(Stream::Unix(stream)) => {
+                let address = stream.peer_cred().map(|peer| {
+                    format!("uid {} pid {}", peer.uid(), peer.pid().unwrap_or_default())
+                });
+                Remote { address: address.unwrap_or_default(), ..Remote::default() }
+            }
+        }
     }
 
     /// Returns the certificate of the other end, if it has presented one.

@@ -21,7 +21,7 @@ use crate::failure::{CommandResult, Exit, Failure};
 use crate::output::{self, Format, Table, format_ids};
 use crate::storage::revision_bump::RevisionBump;
 use kvraft_config::{HostPort, PEER_PORT, PeerUrls};
-use kvraft_discovery::peer_connector::PeerConnector;
+use kvraft_discovery::peer_connector::{PeerConnector, Reach};
 use kvraft_handle::error::Runbook;
 use kvraft_handle::recovery::{Kept, PlannedRecovery, Proposal, RecoveryRequest};
 use kvraft_supervisor::recover::{
@@ -184,7 +184,7 @@ async fn check_voters(
     is_forced: bool,
 ) -> Result<(), Failure> {
     let runs = async |(node, urls): &(NodeId, PeerUrls)| {
-        let mut connector = PeerConnector::new(urls, false);
+        let mut connector = PeerConnector::new(urls, Reach::Anywhere);
         connector.connect_as_peer(ClusterId(0), None).await.is_ok().then_some(*node)
     };
     let running: Vec<_> = join_all(voters.iter().map(runs)).await.into_iter().flatten().collect();

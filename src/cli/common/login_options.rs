@@ -42,6 +42,15 @@ impl LoginOptions {
         Some(without_password(given, variable(PASSWORD_VARIABLE).is_some()).to_owned())
     }
 
+    /// Returns the name of the user, without asking for a password.
+    pub(crate) fn name(&self) -> Option<String> {
+        let given = self.user.clone().or_else(|| variable(USER_VARIABLE))?;
+        match (variable(PASSWORD_VARIABLE), given.split_once(':')) {
+            (None, Some((name, _))) => Some(name.to_owned()),
+            _ => Some(given),
+        }
+    }
+
     /// Returns the credentials, if a user is named.
     pub fn get(&self) -> Result<Option<Login>, Failure> {
         let Some(given) = self.user.clone().or_else(|| variable(USER_VARIABLE)) else {

@@ -4,17 +4,19 @@
 //! advance. They go to the paths on the command line or else into the cluster's directory, which
 //! keeps the newest few runs and is removed with the cluster. Runs on temporary clusters write them
 //! to the home directory of all clusters.
+//!
+//! The files contain keys, values and the output of the user's programs, so they are private.
 
-use std::fs::{self, File, TryLockError};
+use std::fs::{self, DirBuilder, File, Permissions, TryLockError};
 use std::io::{self, BufWriter, Read, Write};
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 
 use nix::unistd::{AccessFlags, access};
 
 use crate::common::units::unix_millis;
 use crate::failure::Failure;
-use kvraft_config::{ClusterDirectory, Home};
+use kvraft_config::{ClusterDirectory, Home, create_private_directory};
 use kvraft_supervisor::remote::ClientAccess;
 
 /// Number of runs to keep.
@@ -144,7 +146,7 @@ impl OutputFiles {
 pub fn create_run_directory(all: &Path, seed: u64) -> Result<PathBuf, Failure> {
     let failed =
         |error: io::Error| Failure::failed(format!("cannot use {}: {error}", all.display()));
-    fs::create_dir_all(all).map_err(failed)?;
+    create_private_directory(all)?;
     let mut runs: Vec<PathBuf> =
         fs::read_dir(all).map_err(failed)?.flatten().map(|entry| entry.path()).collect();
     runs.retain(|path| is_run(path));
@@ -162,7 +164,7 @@ pub fn create_run_directory(all: &Path, seed: u64) -> Result<PathBuf, Failure> {
     let mut millis = unix_millis();
     loop {
         let new = all.join(format!("{millis}-seed-{seed}"));
-        match fs::create_dir(&new) {
+        match DirBuilder::new().mode(0o700).create(&new) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => millis += 1,
             created => return created.map(|()| new).map_err(failed),
         }
@@ -172,7 +174,18 @@ pub fn create_run_directory(all: &Path, seed: u64) -> Result<PathBuf, Failure> {
 /// Creates a file before the run, so that an unwritable path is detected early.
 pub fn create(path: &Path, kind: FileKind) -> Result<File, Failure> {
     kind.check(path)?;
-    File::create(path).map_err(|error| cannot_write(path, &error))
+    create_private(path).map_err(|error| cannot_write(path, &error))
+}
+
+fn create_private(path: &Path) -> io::Result<File> {
+    let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(path)?;
+    // An existing file keeps its mode. That of a device, such as /dev/null, must not change.
+    let metadata = file.metadata()?;
+    if metadata.is_file() && metadata.permissions().mode() & 0o077 != 0 {
+        // The file may belong to a user who has chosen to share it, or be on a disk without modes.
+        let _ = file.set_permissions(Permissions::from_mode(0o600));
+    }
+    Ok(file)
 }
 
 pub fn write(path: &Path, kind: FileKind, text: &str) -> Result<(), Failure> {

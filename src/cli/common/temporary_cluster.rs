@@ -1,6 +1,8 @@
 //! A cluster that lasts for one command.
 
+use std::fs::Permissions;
 use std::io;
+use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
 use tempfile::TempDir;
@@ -30,7 +32,9 @@ impl TemporaryCluster {
     ) -> Result<TemporaryCluster, Failure> {
         super::programs::check_present()?;
         super::programs::warn_if_outdated();
-        let temp_dir = TempDir::with_prefix("kvraft-run-").map_err(|error| {
+        let mut builder = tempfile::Builder::new();
+        builder.prefix("kvraft-run-").permissions(Permissions::from_mode(0o700));
+        let temp_dir = builder.tempdir().map_err(|error| {
             Failure::failed(format!("cannot create a temporary directory: {error}"))
                 .next("set TMPDIR to a writable directory")
         })?;
@@ -38,7 +42,7 @@ impl TemporaryCluster {
         let directory = home.cluster(&config.name);
         kvraft_handle::save_engine(&directory, engine)?;
         launch::create(&home, config, &RequestedSettings::default())?;
-        set_temporary(&directory, true).map_err(Failure::failed)?;
+        set_temporary(&directory, true).map_err(|error| Failure::failed(error.to_string()))?;
         Ok(TemporaryCluster { temp_dir, home, directory, is_kept: false })
     }
 
@@ -70,7 +74,8 @@ impl TemporaryCluster {
         let down = take_down(&self.directory, grace).await;
         if self.is_kept {
             let home = self.temp_dir.keep();
-            set_temporary(&self.directory, false).map_err(Failure::failed)?;
+            set_temporary(&self.directory, false)
+                .map_err(|error| Failure::failed(error.to_string()))?;
             let home = kvraft_advice::quote(&home.to_string_lossy()).into_owned();
             output::note(format!("kept the cluster: use it with KVRAFT_HOME={home}"));
             return down.and(outcome);

@@ -10,16 +10,17 @@ use crate::cluster::kubernetes;
 use crate::common::connection::{CLIENT_VARIABLE, is_named_client};
 use crate::common::job::{Job, Needs};
 use crate::common::variables::{
-    TLS_VARIABLES, Variable, client_variables, endpoints, tls_files, urls, variables_for, voters,
+    TLS_VARIABLES, Variable, client_variables, endpoints, urls, variables_for, voters,
 };
 use crate::failure::cluster::restart;
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::output::{self, Format};
+use kvraft_ca::CertificateName;
 use kvraft_chaos::client::check_client_name;
 use kvraft_config::ClusterDirectory;
 use kvraft_control::named_clients;
 use kvraft_etcd_client::{Client, Options};
-use kvraft_net::tls::Credentials;
+use kvraft_net::tls::{Credentials, TlsFiles};
 
 /// Time limit for an endpoint to say whether it is a learner.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
@@ -27,14 +28,15 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 /// Print the environment variables that point etcd's tools to this cluster
 ///
 /// etcdctl and most clients read ETCDCTL_ENDPOINTS, the addresses at which the nodes serve etcd's
-/// API. With TLS, they also get the authority, and the certificate and key of the client `root`.
-/// Learners are left out, because they refuse most requests. If the cluster has an API server of
-/// Kubernetes, --client also prints the KUBECONFIG of that client.
+/// API. With TLS, they also get the authority, and the certificate and key of the client that
+/// --user names, by default `root`. Learners are left out, because they refuse most requests. If the
+/// cluster has an API server of Kubernetes, --client also prints the KUBECONFIG of that client.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
   eval \"$(kvctl env)\"          then: etcdctl put a 1; etcdctl get a
   kvctl env --client worker    also for kvctl itself, until you apply a plain `kvctl env`
+  kvctl env --user svc         with TLS, the certificate of `kvctl certs issue svc`
   kvctl env -o name            only the addresses, one per line
   kvctl env -o json
 
@@ -66,25 +68,26 @@ async fn run(global: &Global, command: Env) -> CommandResult {
         let ports = named_clients::add_by_node(&supervisor, name).await?;
         let status = supervisor.status().await?;
         let ports: Vec<_> = voters(&status).filter_map(|it| ports.get(&it.node).copied()).collect();
-        let tls = tls_files(&status)?;
+        let directory = ClusterDirectory::at(&status.directory)?;
+        let tls = credentials(global, Some(&directory))?.map(|it| it.files());
         native = client_variables(name, &ports, tls.as_ref());
         if let Some(cluster) = global.cluster().name_for_clients() {
             native.push(Variable { name: "KVRAFT_NAME", value: cluster.to_string() });
         }
-        let directory = ClusterDirectory::at(&status.directory)?;
         if let Some(path) = kubernetes::add_client(&supervisor, &directory, name).await? {
             native.push(Variable { name: "KUBECONFIG", value: path.display().to_string() });
         }
         (urls(ports.iter(), tls.is_some()), tls)
     } else if global.remote.replaces_local_cluster() {
-        let tls = global.tls.credentials(None)?;
+        let tls = credentials(global, None)?;
         global.remote.check_schemes(tls.as_ref())?;
         let hosts = global.remote.endpoints.iter().filter_map(|endpoint| endpoint.host());
         let endpoints = without_learners(urls(hosts, tls.is_some()), tls.as_ref()).await;
         (endpoints, tls.map(|it| it.files()))
     } else {
         let status = global.cluster().status().await?;
-        let tls = tls_files(&status)?;
+        let directory = ClusterDirectory::at(&status.directory)?;
+        let tls = credentials(global, Some(&directory))?.map(|it| it.files());
         (endpoints(&status, tls.is_some()), tls)
     };
     let mut variables = variables_for(&endpoints, tls.as_ref());
@@ -103,6 +106,34 @@ async fn run(global: &Global, command: Env) -> CommandResult {
         Format::Table => variables.iter().try_for_each(|it| output::verbatim(export(it)))?,
     }
     Ok(0)
+}
+
+/// Returns the credentials to print. A certificate has the rights of its name, so a user gets only
+/// its own.
+fn credentials(
+    global: &Global,
+    directory: Option<&ClusterDirectory>,
+) -> Result<Option<Credentials>, Failure> {
+    let Some(default) = global.tls.credentials(directory)? else { return Ok(None) };
+    let (Some(user), Some(certificate)) = (global.login.name(), default.certificate()) else {
+        return Ok(Some(default));
+    };
+    if certificate.name == user {
+        return Ok(Some(default));
+    }
+    let directory = directory.filter(|_| global.tls.cert.is_none());
+    let (Some(directory), Ok(holder)) = (directory, user.parse::<CertificateName>()) else {
+        let why = format!("the certificate is that of {}, not of the user", certificate.name);
+        return Err(Failure::usage(why).next("name the user's own with --cert and --key"));
+    };
+    let own = directory.tls().join(holder.as_str());
+    if !own.exists() {
+        let issue = global.command("certs issue").arg(&user);
+        return Err(
+            Failure::failed(format!("{user} has no certificate")).suggest("issue one", issue)
+        );
+    }
+    Ok(Some(Credentials::load(TlsFiles::in_directory(&own))?))
 }
 
 /// Removes the endpoints that say that they are learners, unless no other remains. An endpoint that

@@ -20,7 +20,7 @@ use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use tokio::net::{TcpListener, TcpStream};
 
-use kvraft_process::port_holder::connected_user;
+use kvraft_net::socket_owner;
 
 /// Browsers open connections in advance, and leave some of them unused.
 const MAX_CONNECTIONS: usize = 16;
@@ -54,7 +54,7 @@ impl Redirect {
     pub async fn send_to(self, target: &str) -> io::Result<()> {
         let serve_next = async |()| {
             let (stream, from) = self.listener.accept().await?;
-            let is_ours = connected_user(from, self.address) == Some(self.user);
+            let is_ours = socket_owner::of_connected(from, self.address) == Some(self.user);
             let is_answered = self.serve(stream, is_ours.then_some(target)).await;
             if is_answered && !is_ours {
                 return Err(io::Error::other("its connection belongs to another user"));

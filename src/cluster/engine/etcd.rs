@@ -51,6 +51,13 @@ impl Engine for Etcd {
     }
 
     fn check_config(&self, config: &ClusterConfig) -> Result<(), Unsupported> {
+        // The sidecar decides who may connect.
+        let supported = Clients {
+            allowed_origins: config.clients.allowed_origins.clone(),
+            allowed_hosts: config.clients.allowed_hosts.clone(),
+            allowed_local_users: config.clients.allowed_local_users.clone(),
+            ..Clients::default()
+        };
         let settings = [
             (!config.consensus.is_default(), "--consensus bft"),
             (config.transport != Transport::Tcp, "--transport unix"),
@@ -60,7 +67,7 @@ impl Engine for Etcd {
             (!config.timings.slow.is_real_time(), "--slow"),
             (config.timings.lease_clock_error_millis.is_some(), "`lease_clock_error_millis`"),
             (config.storage != Storage::default(), "the settings in [storage]"),
-            (config.clients != Clients::default(), "the settings in [clients]"),
+            (config.clients != supported, "the settings in [clients], except `allowed_…`"),
             (!config.node.is_empty(), "the settings in [node]"),
         ];
         match settings.into_iter().find(|(is_set, _)| *is_set) {

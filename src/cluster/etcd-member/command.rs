@@ -10,9 +10,9 @@ use anyhow::{Context, Result};
 use crate::joining::members_that_expect;
 use crate::peers::{Peers, peer_url, tcp};
 use kvraft_config::etcd::{
-    EtcdSettings, FORCE_NEW_CLUSTER_FLAG, LAST_FIXED_FLAG, NAME_PREFIX, PROCESS_NAME,
-    architecture_variable, command_file, data_directory, force_new_cluster_file, has_log,
-    shell_line,
+    CLIENT_SOCKET, EtcdSettings, FORCE_NEW_CLUSTER_FLAG, LAST_FIXED_FLAG, NAME_PREFIX, PEER_SOCKET,
+    PROCESS_NAME, architecture_variable, command_file, data_directory, force_new_cluster_file,
+    has_log, shell_line,
 };
 use kvraft_config::{Members, NodeConfig};
 
@@ -41,6 +41,11 @@ pub fn etcd(config: &NodeConfig, proxy: SocketAddr) -> Result<Command> {
     }
     // etcd must start on a full disk too.
     let _ = fs::write(command_file(&config.directory), shell_line(&command) + "\n");
+    // The sidecar serves the ports. A repeated flag replaces the earlier one.
+    command.current_dir(&config.directory).args([
+        format!("--listen-client-urls=unix://{CLIENT_SOCKET}"),
+        format!("--listen-peer-urls=unix://{PEER_SOCKET}"),
+    ]);
     // etcd refuses a variable that repeats a flag, and NO_PROXY could exempt a link from faults.
     for (name, _) in env::vars_os() {
         let upper = name.to_string_lossy().to_uppercase();

@@ -5,7 +5,7 @@
 //!
 //! ```text
 //!   supervisor ─► control_server ─► status, admin ─► ┌──────┐ ─► proxy ─► other members
-//!                       │                            │ etcd │ ─► syncs ─► disk
+//!                       │         clients ─► port ─► │ etcd │ ─► syncs ─► disk
 //!   Prometheus ─► exporter     faults                └──────┘ ─► log   ─► node.log
 //! ```
 //!
@@ -28,6 +28,7 @@ mod log;
 mod member_files;
 mod metrics;
 mod peers;
+mod port;
 mod proxy;
 mod seccomp;
 mod status;
@@ -36,7 +37,7 @@ mod token;
 
 use std::convert::Infallible;
 use std::io::PipeReader;
-use std::net::TcpListener;
+use std::net::{SocketAddr, TcpListener};
 use std::os::unix::process::CommandExt;
 use std::rc::Rc;
 use std::{fs, io, process, thread};
@@ -46,12 +47,15 @@ use nix::unistd::fork;
 use tokio::task::{LocalSet, spawn_local};
 
 use file_upkeep::FileUpkeep;
-use kvraft_config::etcd::sync_filter_error_file;
-use kvraft_config::{NodeConfig, ignore_not_found};
+use kvraft_config::etcd::{CLIENT_SOCKET, PEER_SOCKET, sync_filter_error_file};
+use kvraft_config::{Address, NodeConfig, ignore_not_found};
+use kvraft_net::local_users::LocalUsers;
 use kvraft_node::LogFile;
+use kvraft_observe::origin_policy::OriginPolicy;
 use kvraft_rpc::{KeptSocket, Limits, Server, ServerOptions, listen};
 use kvraft_schema::control_capnp::node;
 use peers::{Peers, tcp};
+use port::Port;
 use seccomp::SyncFilter;
 
 /// Replaces this process with etcd.
@@ -63,8 +67,11 @@ pub unsafe fn run(config: NodeConfig) -> Result<Infallible> {
     data_watch::check_start(&config.directory)?;
     // etcd has no native API, so the proxy gets that port.
     let address = tcp(&config.client)?;
-    let proxy =
-        TcpListener::bind(address).with_context(|| format!("cannot listen at {address}"))?;
+    let listeners = Listeners {
+        proxy: bind(address)?,
+        clients: bind(config.grpc.context("the node has no port for clients")?)?,
+        peers: bind(tcp(&config.peer)?)?,
+    };
     let (mut etcd, (output, pipe)) = (command::etcd(&config, address)?, io::pipe()?);
     let (filter, note) = (SyncFilter::install(), sync_filter_error_file(&config.directory));
     match &filter {
@@ -79,13 +86,24 @@ pub unsafe fn run(config: NodeConfig) -> Result<Infallible> {
     }
     drop(pipe);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    LocalSet::new().block_on(&runtime, sidecar(config, pid, proxy, filter.ok(), output))
+    LocalSet::new().block_on(&runtime, sidecar(config, pid, listeners, filter.ok(), output))
+}
+
+/// The sidecar's ports. They are opened first, so that etcd does not start if one is taken.
+struct Listeners {
+    proxy: TcpListener,
+    clients: TcpListener,
+    peers: TcpListener,
+}
+
+fn bind(address: SocketAddr) -> Result<TcpListener> {
+    TcpListener::bind(address).with_context(|| format!("cannot listen at {address}"))
 }
 
 async fn sidecar(
     config: NodeConfig,
     pid: u32,
-    listener: TcpListener,
+    listeners: Listeners,
     filter: Option<SyncFilter>,
     output: PipeReader,
 ) -> Result<Infallible> {
@@ -99,6 +117,12 @@ async fn sidecar(
         at_exit.finish(node, format).inspect(|report| eprintln!("{report}"));
         process::exit(0)
     });
+    let socket = |name| Address::Unix(config.directory.join(name));
+    let users = LocalUsers::for_clients(&config.clients);
+    let port = Port::new(socket(CLIENT_SOCKET), users, OriginPolicy::new(&config.clients));
+    spawn_local(port.serve(listeners.clients));
+    let port = Port::new(socket(PEER_SOCKET), LocalUsers::owner(), OriginPolicy::default());
+    spawn_local(port.serve(listeners.peers));
     let peers = Rc::new(Peers::new(&config)?);
     let faults = Rc::new(faults::Faults::new(node, peers.clone())?);
     if let Some(filter) = filter {
@@ -117,5 +141,5 @@ async fn sidecar(
         let server = control_server::ControlServer(member.clone());
         capnp_rpc::new_client::<node::Client, _>(server).client
     }));
-    Ok(proxy.serve(listener).await?)
+    Ok(proxy.serve(listeners.proxy).await?)
 }

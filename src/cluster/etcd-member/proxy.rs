@@ -9,7 +9,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,8 +24,12 @@ use crate::peers::Peers;
 use kvraft_chaos::link::Policy;
 use kvraft_chaos::link::delay::Delay;
 use kvraft_chaos::{DirectedLink, FaultTable, link_faults};
+use kvraft_config::Address;
+use kvraft_config::etcd::PEER_SOCKET;
 use kvraft_control::LinkTraffic;
 use kvraft_net::carry::{PIECES_PER_SECOND, carry};
+use kvraft_net::local_users::{Ends, LocalUsers, OtherUser};
+use kvraft_rpc::{Stream, connect};
 use kvraft_text::unix_millis;
 use kvraft_types::{NodeId, Random};
 
@@ -104,6 +108,7 @@ impl Proxy {
     }
 
     async fn forward(&self, mut own: TcpStream) -> io::Result<()> {
+        LocalUsers::owner().check_client(Ends::of(&own)).map_err(permission_denied)?;
         own.set_nodelay(true)?;
         let port = timeout(DIAL_TIMEOUT, requested_port(&mut own)).await??;
         let Some(peer) = self.peers.at(port) else { return reply(&mut own, NOT_ALLOWED).await };
@@ -111,14 +116,14 @@ impl Proxy {
         let dial = async {
             out.admit(Instant::now(), 0).await;
             back.admit(Instant::now(), 0).await;
-            TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await
+            self.dial(peer, port).await
         };
         let dialled = timeout(DIAL_TIMEOUT, dial).await?;
         back.traffic.borrow_mut().connected = dialled.is_ok();
-        let Ok(mut other) = dialled else { return reply(&mut own, REFUSED).await };
-        other.set_nodelay(true)?;
+        let Ok(other) = dialled else { return reply(&mut own, REFUSED).await };
         reply(&mut own, SUCCEEDED).await?;
-        let ((from_own, to_own), (from_other, to_other)) = (own.split(), other.split());
+        let (from_own, to_own) = own.split();
+        let (from_other, to_other) = tokio::io::split(other);
         // etcd never closes half of a connection. Waiting for both halves would pile up the
         // connections to a paused peer.
         tokio::select! {
@@ -126,6 +131,19 @@ impl Proxy {
             ended = carry(from_other, to_own, async |at, size| back.admit(at, size).await) => ended,
             ended = carry(from_own, to_other, async |at, size| out.admit(at, size).await) => ended,
         }
+    }
+
+    /// Prefers the peer's Unix socket, which spares the bytes a second sidecar. A member that was
+    /// started by hand, or by an older sidecar, has only its port.
+    async fn dial(&self, peer: NodeId, port: u16) -> io::Result<Stream> {
+        let socket = self.peers.directory.node(peer).path().join(PEER_SOCKET);
+        if let Ok(stream) = connect(&Address::Unix(socket)).await {
+            return Ok(stream);
+        }
+        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
+        let stream = connect(&Address::Tcp(address)).await.map_err(|error| error.source)?;
+        LocalUsers::owner().check_server(address).map_err(permission_denied)?;
+        Ok(stream)
     }
 
     fn link(&self, ends: DirectedLink) -> Rc<Link> {
@@ -205,6 +223,10 @@ impl Link {
             self.busy_until.set(now);
         }
     }
+}
+
+fn permission_denied(_: OtherUser) -> io::Error {
+    io::ErrorKind::PermissionDenied.into()
 }
 
 /// Reads a request to connect to 0.0.0.0, the only host that members advertise.

@@ -25,15 +25,6 @@ pub fn pid_of_holder(address: SocketAddr) -> Option<u32> {
     process_with(socket_at(address)?.inode).map(|(pid, _)| pid)
 }
 
-/// Returns the user whose socket at `from` is connected to `to`. Both are on this machine.
-pub fn connected_user(from: SocketAddr, to: SocketAddr) -> Option<u32> {
-    let canonical = |it: SocketAddr| SocketAddr::new(it.ip().to_canonical(), it.port());
-    // The kernel shows root as the owner of a socket that is closing.
-    let mut open = sockets().filter(|it| it.state == TcpState::Established);
-    open.find(|it| canonical(it.local_address) == from && canonical(it.remote_address) == to)
-        .map(|it| it.uid)
-}
-
 fn sockets() -> impl Iterator<Item = TcpNetEntry> {
     [procfs::net::tcp(), procfs::net::tcp6()].into_iter().flatten().flatten()
 }

@@ -20,8 +20,9 @@ use crate::{LOG_TARGET, downstream};
 use kvraft_chaos::client::Direction;
 use kvraft_control::relay::API_SERVER;
 use kvraft_grpc::GrpcLimits;
-use kvraft_grpc::proxy::speaks_http2;
+use kvraft_grpc::proxy::{refuse, speaks_http2};
 use kvraft_net::carry::CHUNK_BYTES;
+use kvraft_net::local_users::{Ends, LocalUsers};
 use kvraft_net::tls::{Protocol, is_native, until_rejected};
 use kvraft_types::NodeId;
 
@@ -100,6 +101,9 @@ async fn serve_until_reset(link: &Link, stream: TcpStream) -> io::Result<()> {
 }
 
 async fn serve(link: &Link, stream: TcpStream) -> io::Result<()> {
+    // The kernel names the owner only while the client is connected, so this precedes any fault.
+    let local_users = LocalUsers::for_clients(&link.client.shared.config.borrow().access);
+    let other_user = local_users.check_client(Ends::of(&stream)).err();
     // A cut must also stop the TLS handshake, which takes place outside of the link.
     link.admit(Direction::Requests, Instant::now(), 1).await;
     let (client, node) = (link.client.clone(), link.node);
@@ -107,6 +111,12 @@ async fn serve(link: &Link, stream: TcpStream) -> io::Result<()> {
         API_SERVER => client.shared.api_server.accept(stream).await?,
         _ => client.shared.tls.accept(stream).await?,
     };
+    // The nodes see only the relay, which belongs to the cluster's owner.
+    if let Some(user) = other_user
+        && !stream.is_tls()
+    {
+        return refuse(stream, user).await;
+    }
     let address = client.shared.config.borrow().nodes.get(&node).copied();
     let target = Target { address: address.ok_or(io::ErrorKind::NotFound)?, tls };
     let mut preface = Vec::new();

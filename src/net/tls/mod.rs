@@ -40,4 +40,4 @@ pub use peer_name::PeerName;
 pub use remote::{Remote, RemoteCertificate, until_rejected};
 pub use stream::MaybeTlsStream;
 pub use stream::Protocol;
-pub use stream::is_native;
+pub use stream::{is_native, native_refusal};

@@ -4,11 +4,13 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use rustls::pki_types::{CertificateDer, UnixTime};
+use tokio::net::TcpStream;
 use tokio::sync::watch;
 
 use super::CertificateInfo;
 use super::certificate::user_name;
 use super::trust::Trust;
+use crate::local_users::Ends;
 
 /// Verified certificate of the other end. All connections with the same chain share one, so ten
 /// thousand connections of one client are verified again only once.
@@ -103,4 +105,14 @@ pub struct Remote {
     /// Address, for the audit log.
     pub address: String,
     pub certificate: Option<Arc<RemoteCertificate>>,
+    /// Set for TCP without TLS, which any user of the machine can open.
+    pub plain: Option<Ends>,
+}
+
+impl Remote {
+    /// Describes the other end of a connection without TLS.
+    pub fn of_plain(socket: &TcpStream) -> Remote {
+        let ends = Ends::of(socket);
+        Remote { address: ends.remote.to_string(), certificate: None, plain: Some(ends) }
+    }
 }

@@ -10,7 +10,8 @@ use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsStream;
 
-use super::{RemoteCertificate, explain};
+use super::{Remote, RemoteCertificate, explain};
+use crate::local_users::Ends;
 
 pub(super) const TLS_REQUIRED: &str = "this port requires TLS";
 
@@ -28,7 +29,7 @@ enum Inner {
 }
 
 impl MaybeTlsStream {
-    pub(super) fn plain(stream: TcpStream) -> MaybeTlsStream {
+    pub fn plain(stream: TcpStream) -> MaybeTlsStream {
         MaybeTlsStream { inner: Inner::Plain(stream), remote: None }
     }
 
@@ -39,13 +40,15 @@ impl MaybeTlsStream {
         MaybeTlsStream { inner: Inner::Tls(Box::new(stream)), remote }
     }
 
-    /// Returns the IP address and port of the other end, or nothing if it has disconnected.
-    pub fn remote_address(&self) -> String {
-        let socket = match &self.inner {
-            Inner::Plain(socket) => socket,
-            Inner::Tls(stream) => stream.get_ref().0,
-        };
-        socket.peer_addr().map(|address| address.to_string()).unwrap_or_default()
+    /// Describes the other end.
+    pub fn other_end(&self) -> Remote {
+        match &self.inner {
+            Inner::Plain(socket) => Remote::of_plain(socket),
+            Inner::Tls(stream) => {
+                let address = Ends::of(stream.get_ref().0).remote.to_string();
+                Remote { address, certificate: self.remote(), plain: None }
+            }
+        }
     }
 
     /// Makes the current thread's runtime wait for the socket, instead of the one that has so far.
@@ -167,15 +170,8 @@ impl Protocol {
     /// Returns the message that tells a client without TLS why it is refused.
     pub(super) fn tls_required(self, first_bytes: &[u8]) -> Vec<u8> {
         match self {
-            Protocol::CapnProto => {
-                let mut message = capnp::message::Builder::new_default();
-                let root = message.init_root::<capnp_rpc::rpc_capnp::message::Builder>();
-                root.init_abort().set_reason(TLS_REQUIRED);
-                capnp::serialize::write_message_to_words(&message)
-            }
-            Protocol::Grpc if is_native(first_bytes) => {
-                Protocol::CapnProto.tls_required(first_bytes)
-            }
+            Protocol::CapnProto => native_refusal(TLS_REQUIRED),
+            Protocol::Grpc if is_native(first_bytes) => native_refusal(TLS_REQUIRED),
             // Empty SETTINGS, then GOAWAY with INADEQUATE_SECURITY (RFC 9113, 6.5 and 6.8).
             Protocol::Grpc if first_bytes.starts_with(b"PRI") => [
                 &[0, 0, 0, 4, 0, 0, 0, 0, 0][..],
@@ -191,6 +187,15 @@ impl Protocol {
             }
         }
     }
+}
+
+/// Returns the message of Cap'n Proto that ends a connection.
+#[doc(hidden)]
+pub fn native_refusal(reason: &str) -> Vec<u8> {
+    let mut message = capnp::message::Builder::new_default();
+    let root = message.init_root::<capnp_rpc::rpc_capnp::message::Builder>();
+    root.init_abort().set_reason(reason);
+    capnp::serialize::write_message_to_words(&message)
 }
 
 /// True if a connection with these first bytes uses Cap'n Proto. Its first message has one segment,

@@ -44,8 +44,9 @@ impl Access {
         &self.caller
     }
 
-    /// Counts the call against the caller's limits.
+    /// Checks the owner of the connection, and counts the call against the caller's limits.
     pub fn admit(&self, action: Action<'_>) -> Result<(), AccessError> {
+        self.connection.check_local_user()?;
         let admitted = self.meter.as_ref().map_or(Ok(()), |meter| meter.admit());
         admitted.map_err(|exceeded| self.refuse(action, None, AccessError::Limit(exceeded)))
     }
@@ -70,6 +71,7 @@ impl Access {
         needed: Requirement<'_>,
         action: Action<'_>,
     ) -> Result<(), AccessError> {
+        self.connection.check_local_user_in(machine)?;
         let allowed = machine.authorize(&self.caller, needed);
         allowed.map_err(|error| self.refuse(action, Some(machine.applied_index()), error.into()))
     }
@@ -77,6 +79,7 @@ impl Access {
     /// Checks a right against the current state, and records the decision.
     pub fn check(&self, needed: Requirement<'_>, action: Action<'_>) -> Result<(), AccessError> {
         self.connection.inspect(|machine| {
+            self.connection.check_local_user_in(machine)?;
             if machine.auth().is_enabled() {
                 self.recheck(machine, needed, action)?;
                 self.audit(action, AuditLog::Admin, Some(machine.applied_index()), None);
@@ -125,6 +128,7 @@ impl Access {
         }
         let action = Action::Command(&command);
         if !self.connection.is_enabled() {
+            self.connection.check_local_user()?;
             let request = Request::Write { command: command.clone() };
             match open_receipt(self.connection.replica.ask(request, timeout).await) {
                 // This node did not know that authentication is enabled. Nothing was written.

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use super::{AccessControl, AccessError, LocalReplica, ThreadAccess};
 use kvraft_kv::StateMachine;
 use kvraft_kv::auth::{Caller, Receipt};
+use kvraft_net::local_users::OtherUser;
 use kvraft_net::tls::Remote;
 use kvraft_protocol::{RefusalReason, Response};
 use kvraft_types::LogIndex;
@@ -23,6 +24,8 @@ pub struct ConnectionAccess {
     pub(super) address: String,
     /// Caller of requests without a token.
     pub(crate) default_caller: Arc<Caller>,
+    /// Set if the connection belongs to a user of the machine who needs a login.
+    other_user: Option<OtherUser>,
 }
 
 impl ConnectionAccess {
@@ -37,7 +40,31 @@ impl ConnectionAccess {
             Arc::new(user.map_or(Caller::Anonymous, |user| Caller::Certificate { user }));
         let (replica, address) = (Box::new(replica), remote.address);
         let control = Arc::clone(&thread.control);
-        Rc::new(ConnectionAccess { control, thread, replica, api, address, default_caller })
+        let other_user = remote.plain.and_then(|ends| control.local_users.check_client(ends).err());
+        Rc::new(ConnectionAccess {
+            control,
+            thread,
+            replica,
+            api,
+            address,
+            default_caller,
+            other_user,
+        })
+    }
+
+    /// Refuses another user of the machine, unless the local state has authentication enabled.
+    pub fn check_local_user(&self) -> Result<(), AccessError> {
+        if self.other_user.is_none() {
+            return Ok(());
+        }
+        self.inspect(|machine| self.check_local_user_in(machine))?
+    }
+
+    pub(super) fn check_local_user_in(&self, machine: &StateMachine) -> Result<(), AccessError> {
+        match self.other_user {
+            Some(user) if !machine.auth().is_enabled() => Err(AccessError::OtherUser(user)),
+            _ => Ok(()),
+        }
     }
 
     /// Waits until the local state contains every acknowledged write.

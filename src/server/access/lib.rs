@@ -11,6 +11,9 @@
 //! ```
 //!
 //! # The rule
+//! - [Another user of the machine](kvraft_net::local_users) is served only while authentication is
+//!   enabled. The state that decides a request decides this too, because the owner may disable
+//!   authentication while that user is connected.
 //! - A token takes precedence over a certificate.
 //! - A write carries its caller into the log, and is decided when it is applied.
 //! - A read is checked against the state that answers it.
@@ -42,6 +45,7 @@ use futures::future::LocalBoxFuture;
 use kvraft_config::{AuditLevel, NodeConfig, TokenSettings};
 use kvraft_kv::StateMachine;
 use kvraft_kv::auth::AuthError;
+use kvraft_net::local_users::{LocalUsers, OtherUser};
 use kvraft_net::tls::TlsError;
 use kvraft_protocol::{Request, Response};
 use kvraft_types::{ClusterId, NodeId};
@@ -68,6 +72,7 @@ pub trait LocalReplica {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AccessError {
     Denied(AuthError),
+    OtherUser(OtherUser),
     Limit(LimitExceeded),
     /// Some member's program does not support users.
     Unsupported,
@@ -79,6 +84,7 @@ impl fmt::Display for AccessError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             AccessError::Denied(error) => error.fmt(f),
+            AccessError::OtherUser(user) => user.fmt(f),
             AccessError::Limit(exceeded) => exceeded.fmt(f),
             AccessError::Unsupported => f.write_str("a member's program is too old for users"),
             AccessError::Replica(
@@ -114,7 +120,7 @@ impl AccessCounters {
             AccessError::Denied(AuthError::NoUser) => 0,
             AccessError::Denied(AuthError::InvalidToken) => 1,
             AccessError::Denied(AuthError::LoginFailed) => 2,
-            AccessError::Denied(AuthError::PermissionDenied) => 3,
+            AccessError::Denied(AuthError::PermissionDenied) | AccessError::OtherUser(_) => 3,
             AccessError::Limit(_) => 4,
             _ => return false,
         };
@@ -144,6 +150,8 @@ pub struct AccessControl {
     meters: limits::Meters,
     audit_level: AuditLevel,
     audit: Option<Arc<dyn AuditSink>>,
+    /// Users of the machine who are served while authentication is disabled.
+    pub local_users: LocalUsers,
     pub counters: AccessCounters,
 }
 
@@ -178,6 +186,7 @@ impl Default for AccessControl {
             meters: limits::Meters::default(),
             audit_level: AuditLevel::Off,
             audit: None,
+            local_users: LocalUsers::Everyone,
             counters: AccessCounters::default(),
         }
     }

@@ -10,7 +10,8 @@
 //!
 //! Any client can add a member at any address, and the leader would send the store there.
 //! So a node that only this machine can reach connects only to this machine. A remote
-//! peer could not answer it anyway.
+//! peer could not answer it anyway. And without TLS, a node of a local cluster connects only to
+//! processes of the cluster's owner, because any user can take the port of a stopped node.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -21,6 +22,7 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use kvraft_config::{Address, PeerEndpoint, PeerUrls};
+use kvraft_net::local_users::LocalUsers;
 use kvraft_net::tls::Credentials;
 use kvraft_rpc::{Socket, Stream, connect};
 use kvraft_types::ClusterId;
@@ -38,6 +40,15 @@ const ACK_TIMEOUT: Duration = Duration::from_secs(2);
 /// The same for a connection that can fill its link, and then needs long to recover from losses.
 const BULK_ACK_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// Servers to which a node connects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reach {
+    Anywhere,
+    ThisMachine,
+    /// Processes of this user, or of root.
+    Owner,
+}
+
 /// Connector for one peer.
 #[derive(Debug)]
 pub struct PeerConnector {
@@ -45,7 +56,7 @@ pub struct PeerConnector {
     current: usize,
     /// Number of URLs that have failed since one worked, or since all had failed.
     failed: usize,
-    local_only: bool,
+    reach: Reach,
     ack_timeout: Duration,
 }
 
@@ -58,10 +69,10 @@ struct Route {
 }
 
 impl PeerConnector {
-    pub fn new(urls: &PeerUrls, local_only: bool) -> PeerConnector {
+    pub fn new(urls: &PeerUrls, reach: Reach) -> PeerConnector {
         let route = |endpoint: &PeerEndpoint| Route { endpoint: endpoint.clone(), lookup: None };
         let routes = urls.iter().map(|url| route(&url.place)).collect();
-        PeerConnector { routes, current: 0, failed: 0, local_only, ack_timeout: ACK_TIMEOUT }
+        PeerConnector { routes, current: 0, failed: 0, reach, ack_timeout: ACK_TIMEOUT }
     }
 
     /// Connects to the current URL, or returns the reason for the failure. With TLS, the server
@@ -113,7 +124,7 @@ impl PeerConnector {
     async fn connect(&mut self) -> Result<Stream, String> {
         let mut last_error = String::new();
         for address in self.routes[self.current].addresses().await? {
-            if self.local_only && !is_local(&address) {
+            if self.reach != Reach::Anywhere && !is_local(&address) {
                 last_error = format!(
                     "will not connect to {address}: this node accepts peers only from its own \
                      machine; give the member a loopback address, or remove it"
@@ -121,6 +132,9 @@ impl PeerConnector {
                 continue;
             }
             match timeout(TIMEOUT, connect(&address)).await {
+                Ok(Ok(_)) if self.reach == Reach::Owner && !is_owners(&address) => {
+                    last_error = format!("will not use {address}: another user listens there");
+                }
                 Ok(Ok(stream)) => {
                     if let (Stream::Tcp(socket), false) = (&stream, is_local(&address)) {
                         // Without it, the sender's own timeout still ends the connection.
@@ -179,6 +193,14 @@ pub fn is_local(address: &Address) -> bool {
     }
 }
 
+/// The permissions of its directory protect a Unix socket.
+fn is_owners(address: &Address) -> bool {
+    match address {
+        Address::Unix(_) => true,
+        Address::Tcp(at) => LocalUsers::owner().check_server(*at).is_ok(),
+    }
+}
+
 fn resolve(name: String, port: u16) -> io::Result<oneshot::Receiver<io::Result<Vec<SocketAddr>>>> {
     let (answer, receiver) = oneshot::channel();
     thread::Builder::new().name("look-up".into()).spawn(move || {
@@ -197,14 +219,14 @@ mod tests {
     async fn a_local_node_connects_only_to_loopback_addresses() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();
-        let connect = async |ip: &str, local_only| {
+        let connect = async |ip: &str, reach| {
             let address = Address::Tcp(SocketAddr::new(ip.parse().unwrap(), port));
-            PeerConnector::new(&address.into(), local_only).connect().await
+            PeerConnector::new(&address.into(), reach).connect().await
         };
-        connect("127.0.0.1", true).await.unwrap();
+        connect("127.0.0.1", Reach::Owner).await.unwrap();
         // This is not a loopback address, but Linux routes it to 127.0.0.1.
-        connect("0.0.0.0", false).await.unwrap();
-        let refusal = connect("0.0.0.0", true).await.unwrap_err();
+        connect("0.0.0.0", Reach::Anywhere).await.unwrap();
+        let refusal = connect("0.0.0.0", Reach::ThisMachine).await.unwrap_err();
         assert!(refusal.starts_with("will not connect to tcp:0.0.0.0:"), "{refusal}");
     }
 }

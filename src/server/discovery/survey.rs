@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::future::join_all;
 
 use super::description::{self, read_text};
-use crate::peer_connector::PeerConnector;
+use crate::peer_connector::{PeerConnector, Reach};
 use kvraft_config::HostPort;
 use kvraft_hosts::{Answer, Description, Founder};
 use kvraft_net::rate_limit::LogThrottle;
@@ -95,7 +95,7 @@ impl Surveyor {
         call: impl AsyncFnOnce(discovery::Client) -> capnp::Result<T>,
     ) -> Result<T, String> {
         let called = async {
-            let mut connector = PeerConnector::new(&host.into(), false);
+            let mut connector = PeerConnector::new(&host.into(), Reach::Anywhere);
             // Certificates name only the host here, so the cluster's id is not used.
             let socket = connector.connect_as_peer(ClusterId(0), self.tls.as_ref()).await?;
             let (peer, _connection) = Connection::open::<peer::Client>(socket, Limits::default());

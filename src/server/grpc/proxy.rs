@@ -1,6 +1,8 @@
 //! The parts of the server that a proxy of etcd's API shares with it: its HTTP/2, its limits, and
 //! its two encodings of messages.
 
+mod other_user;
+
 use bytes::Bytes;
 use hyper::server::conn::http2;
 use tonic::Status;
@@ -19,6 +21,7 @@ pub use crate::server::{CONNECTION_WINDOW, LocalExecutor};
 pub use crate::status::{no_leader, timed_out, too_many_requests};
 pub use crate::txn_size::check as check_transaction_size;
 pub use crate::write_batcher::WriteBatcher;
+pub use other_user::refuse;
 
 /// Returns the node's settings of HTTP/2, without pings. Those would close a connection that a
 /// fault is meant to keep silent.

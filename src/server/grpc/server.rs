@@ -226,7 +226,7 @@ impl Server {
         }
         let _counted = self.clients.subscribe();
         let scheme = stream.scheme();
-        let remote = Remote { address: stream.remote_address(), certificate: stream.remote() };
+        let remote = stream.other_end();
         let (reader, writer) = tokio::io::split(stream);
         let reader = Cursor::new(preface).chain(reader);
         let socket = tokio::io::join(reader, writer);

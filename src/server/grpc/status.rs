@@ -105,6 +105,7 @@ pub fn from_response(response: &Response) -> Status {
 pub fn denied(error: AccessError) -> Status {
     let code = match &error {
         AccessError::Denied(error) => code_of(*error),
+        AccessError::OtherUser(user) => return Status::permission_denied(user.to_string()),
         // Go clients compare the whole text. The audit log names the limit.
         AccessError::Limit(_) => {
             return Status::new(Code::ResourceExhausted, too_many_requests().message());

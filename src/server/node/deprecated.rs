@@ -129,7 +129,7 @@ impl Sender {
             from,
             to,
             urls: address.into(),
-            local_only: false,
+            reach: kvraft_discovery::peer_connector::Reach::Anywhere,
             tls: None,
             keys: None,
         }

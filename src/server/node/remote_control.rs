@@ -29,6 +29,7 @@ pub fn denied(error: AccessError) -> capnp::Error {
 impl RemoteControl {
     /// Tools ask several times a second, so only a refusal is recorded.
     pub async fn require_login(&self) -> Result<(), capnp::Error> {
+        self.access.connection.check_local_user().map_err(denied)?;
         let action = Action::Call("Status");
         self.access.precheck(Requirement::Login, action, ACCESS_TIMEOUT).await.map_err(denied)
     }

@@ -31,7 +31,7 @@ use super::servers::serve;
 use super::shutdown::Shutdown;
 use super::state_change_log::StateChangeLog;
 use super::status::NodeView;
-use super::tls::{NodeSecurity, unusable_file};
+use super::tls::{NodeSecurity, is_of_local_cluster, unusable_file};
 use super::{LogFile, NodeError, RunOptions};
 use kvraft_access::{AccessControl, ThreadAccess};
 use kvraft_config::{NodeConfig, TimeoutMode};
@@ -40,6 +40,7 @@ use kvraft_grpc::CallMetrics;
 use kvraft_grpc::watch::{self, Hub, HubOptions};
 use kvraft_kv::Announcement;
 use kvraft_limits::Limits;
+use kvraft_net::local_users::LocalUsers;
 use kvraft_net::memory_budget::MemoryBudget;
 use kvraft_observe::log::LogContext;
 use kvraft_observe::{MetricsToken, Registry};
@@ -185,7 +186,10 @@ fn open<C: WireFormat>(
     let security = NodeSecurity::load(&config, host.map(|it| &it.host))?;
     let audit = Arc::new(AuditFiles::new(&config));
     let access = AccessControl::new(&config, audit.clone());
-    let access = access.map_err(|error| unusable_file(&config, "issue tokens at", error))?;
+    let mut access = access.map_err(|error| unusable_file(&config, "issue tokens at", error))?;
+    if is_of_local_cluster(&config, host.is_some()) {
+        access.local_users = LocalUsers::for_clients(&config.clients);
+    }
     let metrics_token = MetricsToken::read(&config.clients)
         .map_err(|error| unusable_file(&config, "serve metrics at", error))?;
     let clock = Clock::start();

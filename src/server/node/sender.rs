@@ -49,7 +49,7 @@ use tokio::time::MissedTickBehavior;
 
 use super::send_queue::{BatchLimits, OutgoingBatch, QueuedMessage, SendQueue, SendQueueLimits};
 use kvraft_config::PeerUrls;
-use kvraft_discovery::peer_connector::PeerConnector;
+use kvraft_discovery::peer_connector::{PeerConnector, Reach};
 use kvraft_net::rate_limit::LogThrottle;
 use kvraft_net::tls::{Credentials, until_rejected};
 use kvraft_peer::{self as peer_messages, WireFormat};
@@ -215,8 +215,7 @@ pub struct PeerSender<C: WireFormat> {
     pub from: NodeId,
     pub to: NodeId,
     pub urls: PeerUrls,
-    /// Refuses to connect to other machines.
-    pub local_only: bool,
+    pub reach: Reach,
     /// Credentials for TLS on TCP connections.
     pub tls: Option<Credentials>,
     /// Keys with which this node introduces itself, if nodes may lie.
@@ -228,7 +227,7 @@ impl<C: WireFormat> PeerSender<C> {
     /// `LocalSet`.
     pub async fn run(self) {
         let throttle = LogThrottle::new(LOG_INTERVAL);
-        let mut connector = PeerConnector::new(&self.urls, self.local_only);
+        let mut connector = PeerConnector::new(&self.urls, self.reach);
         let (mut backoff, mut was_connected) = (MIN_BACKOFF, false);
         loop {
             let ended = match connector.connect_both(self.cluster, self.tls.as_ref()).await {

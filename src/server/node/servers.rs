@@ -25,13 +25,13 @@ use super::probe::NodeProbe;
 use super::read_batcher::ReadBatcher;
 use super::saved_faults::SavedFaults;
 use super::sender::PEER_LIMITS;
-use super::tls::NodeSecurity;
+use super::tls::{NodeSecurity, is_of_local_cluster};
 use super::watch_metrics::WatchMetrics;
 use super::{NodeError, RunOptions, hold};
 use kvraft_config::{Address, NodeConfig};
 use kvraft_control::ServedRequests;
 use kvraft_grpc::NativeServer;
-use kvraft_net::tls::Remote;
+use kvraft_net::local_users::LocalUsers;
 use kvraft_observe::{
     ExtraRoutes, HttpAccess, HttpError, HttpLimits, HttpServer, MetricsToken, ProbeSource,
     Registry, TlsMetrics,
@@ -63,6 +63,9 @@ pub async fn serve<C: WireFormat, D: Disk + 'static>(
     node.peers.borrow_mut().set_removal_check(is_removed);
     let peer_server = node.peer_server.clone();
     let mut peer = bind_peers(&node.config, &node.security).await?;
+    if is_of_local_cluster(&node.config, host.is_some()) {
+        peer = peer.only_for(LocalUsers::owner());
+    }
     kept.extend(KeptSocket::of(&mut peer));
     sockets.push(("peer", peer.counters()));
     let discovery = host.map(|host| host.discovery.clone());
@@ -213,8 +216,7 @@ fn native_server(services: Rc<ClientServices>) -> NativeServer {
                     "closed a client's connection: {MAX_CLIENTS} native clients are connected"
                 );
             };
-            let remote = Remote { address: stream.remote_address(), certificate: stream.remote() };
-            let (server, memory) = ClientServer::within_budget(services, remote);
+            let (server, memory) = ClientServer::within_budget(services, stream.other_end());
             let socket = Socket::after(preface, stream);
             // An error concerns only this client.
             let _ = rpc::serve_within(socket, server, Limits::default(), memory).await;

@@ -109,7 +109,7 @@ fn a_peer_that_never_reads_costs_no_more_than_the_bound() {
             from: US,
             to: THEM,
             urls: fixture.address.clone().into(),
-            local_only: true,
+            reach: kvraft_discovery::peer_connector::Reach::Owner,
             tls: None,
             keys: None,
         };
@@ -150,7 +150,7 @@ fn queued_messages_are_delivered_in_order() {
             from: US,
             to: THEM,
             urls: fixture.address.clone().into(),
-            local_only: true,
+            reach: kvraft_discovery::peer_connector::Reach::Owner,
             tls: None,
             keys: None,
         };
@@ -174,7 +174,7 @@ fn a_connection_begins_with_an_empty_batch() {
             from: US,
             to: THEM,
             urls,
-            local_only: true,
+            reach: kvraft_discovery::peer_connector::Reach::Owner,
             tls: None,
             keys: None,
         };

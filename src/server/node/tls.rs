@@ -4,6 +4,7 @@ use std::io;
 use std::rc::Rc;
 
 use kvraft_config::{Address, HostPort, NodeConfig, TlsMode};
+use kvraft_discovery::peer_connector::is_local;
 use kvraft_net::tls::{
     Acceptor, ClientAuth, Credentials, Protocol, ServerTls, TlsError, TlsFiles, use_for_host,
 };
@@ -77,6 +78,12 @@ impl NodeSecurity {
         ];
         all.map(|(name, acceptor)| (name, acceptor.clone())).into()
     }
+}
+
+/// True if the node serves [only its owner](kvraft_net::local_users). Other nodes serve the network,
+/// with TLS unless their operator has chosen otherwise.
+pub fn is_of_local_cluster(config: &NodeConfig, is_standalone: bool) -> bool {
+    !is_standalone && is_local(&config.peer)
 }
 
 /// Returns the error for a key or certificate without which the node cannot serve its clients.

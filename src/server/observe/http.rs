@@ -40,7 +40,7 @@ use tokio_io_timeout::TimeoutWriter;
 use super::origin_policy::OriginPolicy;
 use super::registry::CONTENT_TYPE as METRICS_TYPE;
 use super::{MetricsToken, Registry};
-use kvraft_net::tls::{AcceptError, Acceptor, MaybeTlsStream, Protocol, Remote, until_rejected};
+use kvraft_net::tls::{AcceptError, Acceptor, MaybeTlsStream, Protocol, until_rejected};
 use kvraft_types::TraceContext;
 
 const LOG_TARGET: &str = "kvraft::observe::http";
@@ -326,7 +326,7 @@ async fn serve_request(
     permits: Arc<Semaphore>,
 ) {
     let (scheme, is_anonymous) = (stream.scheme(), stream.is_tls() && stream.remote().is_none());
-    let remote = Remote { address: stream.remote_address(), certificate: stream.remote() };
+    let remote = stream.other_end();
     // Permit of an extra route's request, held until the connection ends.
     let held_permit: RefCell<Option<OwnedSemaphorePermit>> = RefCell::default();
     let service = hyper::service::service_fn(|mut request: Request<Incoming>| {

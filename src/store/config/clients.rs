@@ -24,6 +24,9 @@ pub struct Clients {
     /// Host names that HTTP requests may name, besides `localhost` and IP addresses.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub allowed_hosts: Vec<String>,
+    /// Users of this machine, by name or number, who may use a local cluster like its owner.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub allowed_local_users: Vec<String>,
     /// File with the token that requests for `/metrics` must send.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub metrics_token_file: Option<PathBuf>,
@@ -35,6 +38,9 @@ pub struct Clients {
     pub limits: LimitSettings,
 }
 
+/// Entry of `allowed_local_users` that admits every connection.
+pub const EVERY_LOCAL_USER: &str = "*";
+
 /// Minimum of `watch_progress_millis`, the same as etcd's.
 const MIN_PROGRESS_MILLIS: u64 = 100;
 
@@ -45,6 +51,7 @@ impl Default for Clients {
             watch_progress_millis: 600_000,
             allowed_origins: Vec::new(),
             allowed_hosts: Vec::new(),
+            allowed_local_users: Vec::new(),
             metrics_token_file: None,
             tokens: TokenSettings::default(),
             audit: AuditSettings::default(),
@@ -114,6 +121,7 @@ mod tests {
             watch_progress_millis: 5000,
             allowed_origins: vec!["http://[::1]:3000".into(), "https://app.example/".into()],
             allowed_hosts: vec!["kv.example".into()],
+            allowed_local_users: vec!["www-data".into(), "1001".into()],
             metrics_token_file: Some("/keys/token".into()),
             tokens: TokenSettings { ttl_seconds: 9, jwt_key: Some("/keys/a \"b\".pem".into()) },
             audit: AuditSettings { level: AuditLevel::All, file_bytes: 1 << 20, files: 2 },

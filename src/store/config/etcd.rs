@@ -30,6 +30,11 @@ pub const LAST_FIXED_FLAG: &str = "--metrics=extensive";
 
 pub const FORCE_NEW_CLUSTER_FLAG: &str = "--force-new-cluster";
 
+/// Unix sockets in a node's directory on which etcd listens. etcd 3.4 accepts only names that look
+/// like a host with a port.
+pub const CLIENT_SOCKET: &str = "client.sock:0";
+pub const PEER_SOCKET: &str = "peer.sock:0";
+
 /// Beginnings of the flags that would take a member out of the supervisor's reach.
 const RESERVED_FLAGS: &str = "name data-dir wal-dir listen- advertise- initial-advertise- \
     initial-cluster discovery proxy config-file force-new-cluster logger log-output log-format \
@@ -99,7 +104,8 @@ pub fn has_log(node_directory: &Path) -> bool {
     files.any(|file| file.path().extension() == Some("wal".as_ref()))
 }
 
-/// Returns the file with the command line of a member's latest start.
+/// Returns the file with the command line of a member's latest start, as it would be without a
+/// sidecar.
 pub fn command_file(node_directory: &Path) -> PathBuf {
     node_directory.join("etcd-command")
 }

@@ -44,9 +44,10 @@ use std::{fmt, fs, io};
 use serde::{Deserialize, Serialize};
 
 use super::Address;
+use crate::etcd;
 use kvraft_types::NodeId;
 
-mod private;
+pub(crate) mod private;
 
 /// Name of a cluster. It is used as a directory name, as a metric label and on the command line.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -353,8 +354,10 @@ impl NodeDirectory {
     }
 
     /// Paths of all sockets that the node may have.
-    pub fn sockets(&self) -> [PathBuf; 3] {
-        ["peer", "client", "control"].map(|what| self.socket(what))
+    pub fn sockets(&self) -> Vec<PathBuf> {
+        let own = ["peer", "client", "control"].map(|what| self.socket(what));
+        let of_etcd = [etcd::CLIENT_SOCKET, etcd::PEER_SOCKET].map(|name| self.path.join(name));
+        own.into_iter().chain(of_etcd).collect()
     }
 
     /// Creates the directory on disk. Only its owner may enter it.

@@ -42,6 +42,7 @@ pub use cluster::{ClusterConfig, MAX_NODES, Override, Supervision, Timings, new_
 pub use disk_fault::{DiskFaultPolicy, InvalidDiskFault};
 pub use endpoint::{CLIENT_PORT, Endpoint, HostPort, PEER_PORT};
 pub use file::{ConfigError, create_file, ignore_not_found, parse_toml, read_toml, replace_file};
+pub use layout::private::create as create_private_directory;
 pub use layout::{ClusterDirectory, ClusterName, Home, LayoutError, NodeDirectory};
 pub use locked_file::LockedFile;
 pub use log_format::LogFormat;

@@ -1,5 +1,9 @@
 //! Requests that web pages of other sites can make.
 
+use std::io::{self, Write};
+use std::net::TcpStream;
+
+use crate::on_kinds;
 use crate::support::http::HttpClient;
 use crate::support::{Kind, TestCluster};
 
@@ -15,9 +19,9 @@ fn ports(cluster: &TestCluster, headers: &[(&str, &str)]) -> [HttpClient; 3] {
     })
 }
 
-#[test]
-fn other_sites_get_nothing_from_any_port() {
-    let cluster = TestCluster::local(1);
+on_kinds!(other_sites_get_nothing_from_any_port: local, etcd = "needs etcd");
+fn other_sites_get_nothing_from_any_port(kind: Kind) {
+    let cluster = TestCluster::start(kind, 1);
     let origin = ("origin", "http://x.example");
     let websocket = [
         origin,
@@ -45,6 +49,26 @@ fn other_sites_get_nothing_from_any_port() {
         }
     }
     assert_eq!(cluster.ok("export"), "");
+}
+
+/// A browser may send the requests of two pages over one connection.
+#[test]
+#[ignore = "needs etcd"]
+fn a_real_etcd_gets_only_the_allowed_requests_of_a_connection() {
+    let cluster = TestCluster::builder(Kind::Etcd, 1)
+        .options("--set clients.allowed_origins=http://a.example")
+        .start();
+    let mut connection = TcpStream::connect(cluster.endpoint(1)).unwrap();
+    for (origin, last) in [("a", "keep-alive"), ("x", "close")] {
+        let head = format!("Origin: http://{origin}.example\r\nConnection: {last}");
+        let length = format!("Content-Length: {}", PUT.len());
+        let line = "POST /v3/kv/put HTTP/1.1\r\nHost: localhost";
+        write!(connection, "{line}\r\n{head}\r\n{length}\r\n\r\n{PUT}").unwrap();
+    }
+    let responses = io::read_to_string(connection).unwrap();
+    let statuses = responses.split("HTTP/1.1 ").skip(1).map(|response| &response[..3]);
+    assert_eq!(Vec::from_iter(statuses), ["200", "403"], "{responses}");
+    assert_eq!(cluster.json("get k")["revision"], 2);
 }
 
 #[test]

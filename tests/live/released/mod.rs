@@ -22,13 +22,24 @@ mod library {
     mod tiny_history;
 }
 
-const RELEASES: [&str; 7] =
-    ["030d7f8", "808c060", "5bed07a", "504835f", "271d8ce", "dcd5daf", "73e5af1"];
+const RELEASES: [&str; 8] =
+    ["030d7f8", "808c060", "5bed07a", "504835f", "271d8ce", "dcd5daf", "73e5af1", "794f372"];
 
 /// Reads a fixture of a release.
 fn fixture(release: &str, name: &str) -> String {
+    String::from_utf8(fixture_bytes(release, name)).unwrap()
+}
+
+/// Unpacks a fixture whose name ends in `.xz`.
+fn fixture_bytes(release: &str, name: &str) -> Vec<u8> {
     let path = fixture_path(release, name);
-    std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{path}: {error}"))
+    if !name.ends_with(".xz") {
+        return std::fs::read(&path).unwrap_or_else(|error| panic!("{path}: {error}"));
+    }
+    let unpacked = std::process::Command::new("xz").args(["-dc", &path]).output();
+    let unpacked = unpacked.expect("xz must be installed");
+    assert!(unpacked.status.success(), "cannot unpack {path}");
+    unpacked.stdout
 }
 
 fn fixture_path(release: &str, name: &str) -> String {

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::released::{RELEASES, fixture, fixture_path};
+use crate::released::{RELEASES, fixture, fixture_bytes, fixture_path};
 use crate::support::http::HttpClient;
 use crate::support::programs::{KVNODE, etcd_of};
 use crate::support::{Background, Caller, Home, decode_output};
@@ -38,6 +38,7 @@ fn assert_released_data(caller: &Caller, release: &str) {
     let (export, answers) = match release {
         "5bed07a" => ("cluster.jsonl", &answers[..1]),
         "504835f" | "271d8ce" | "dcd5daf" | "73e5af1" => ("cluster.jsonl", &answers[..0]),
+        "794f372" => ("cluster.jsonl.xz", &answers[..0]),
         _ => ("expected.jsonl", &answers[..]),
     };
     assert_export(caller, &fixture(release, export));
@@ -67,6 +68,9 @@ fn assert_released_data(caller: &Caller, release: &str) {
     if release == "73e5af1" {
         assert_eq!(caller.ok("get greeting --rev=305"), "hello\n");
     }
+    if release == "794f372" {
+        assert_eq!(caller.ok("get greeting --rev=302"), "hello\n");
+    }
     assert_writable(caller, "greeting");
 }
 
@@ -95,6 +99,12 @@ fn a_released_cluster_starts_with_all_its_data() {
             let up = "--name=released cluster up --timeouts=adaptive";
             home.fails(1, up, "running with fixed timeouts");
         }
+        if release == "794f372" {
+            let value = home.file("value");
+            std::fs::write(&value, vec![b'x'; 2_500_000]).unwrap();
+            let mut put = home.command("--name=released put another -");
+            assert!(put.stdin(std::fs::File::open(value).unwrap()).status().unwrap().success());
+        }
         // The current programs must also read the files after they have written to them.
         home.ok("--name released cluster restart");
         assert!(home.ok("--name released get greeting").starts_with("written by"));
@@ -104,11 +114,15 @@ fn a_released_cluster_starts_with_all_its_data() {
 #[test]
 #[ignore = "needs xz"]
 fn a_released_cluster_keeps_its_settings() {
-    let home = unpack("73e5af1", "cluster.tar.xz");
+    ["73e5af1", "794f372"].into_iter().for_each(assert_released_settings);
+}
+
+fn assert_released_settings(release: &str) {
+    let home = unpack(release, "cluster.tar.xz");
     let caller = home.with_options("--name=released");
     caller.ok("cluster up");
     let found = caller.json("config");
-    let expected: Value = serde_json::from_str(&fixture("73e5af1", "config.json")).unwrap();
+    let expected: Value = serde_json::from_str(&fixture(release, "config.json")).unwrap();
     for setting in expected["settings"].as_array().unwrap() {
         let mut all = found["settings"].as_array().unwrap().iter();
         let same = all.find(|it| it["key"] == setting["key"]);
@@ -131,13 +145,35 @@ fn a_released_table_gives_the_same_keys() {
 }
 
 #[test]
+#[ignore = "needs xz"]
+fn a_released_export_with_a_large_value_is_imported() {
+    let home = Home::new();
+    home.ok("cluster up -n 1 --set requests.max_request_bytes=4MiB");
+    let (file, export) = (home.file("export.jsonl"), fixture("794f372", "cluster.jsonl.xz"));
+    std::fs::write(&file, &export).unwrap();
+    home.ok(&["import", &file]);
+    assert_export(&home, &export);
+}
+
+fn assert_backup_is_restored(release: &str, name: &str) {
+    let home = Home::new();
+    let file = home.file("saved.snap");
+    std::fs::write(&file, fixture_bytes(release, name)).unwrap();
+    home.ok(&["snapshot", "restore", &file, "--keep-revisions", "--name", "copy", "-n", "3"]);
+    assert_released_data(&home.with_options("--name copy"), release);
+}
+
+#[test]
 fn a_released_backup_is_restored() {
-    for release in RELEASES {
-        let home = Home::new();
-        let file = fixture_path(release, "saved.snap");
-        home.ok(&["snapshot", "restore", &file, "--name", "copy", "-n", "3"]);
-        assert_released_data(&home.with_options("--name copy"), release);
+    for release in RELEASES.into_iter().filter(|release| *release != "794f372") {
+        assert_backup_is_restored(release, "saved.snap");
     }
+}
+
+#[test]
+#[ignore = "needs xz"]
+fn a_released_backup_with_a_large_value_is_restored() {
+    assert_backup_is_restored("794f372", "saved.snap.xz");
 }
 
 fn as_user(home: &Home, name: &str) -> Caller {

@@ -5,6 +5,7 @@ mod audit;
 mod commands;
 mod known_bugs;
 mod limits;
+mod local_users;
 mod logins;
 mod replicas;
 mod tokens;

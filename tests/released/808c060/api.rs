@@ -563,7 +563,6 @@ const _: () = { fn f(a0: &kvraft::config::NodeDirectory) -> std::path::PathBuf {
 const _: () = { fn f(a0: &kvraft::config::NodeDirectory) -> std::path::PathBuf { <kvraft::config::NodeDirectory>::log_file(a0) } };
 const _: () = { fn f(a0: &kvraft::config::NodeDirectory) -> std::path::PathBuf { <kvraft::config::NodeDirectory>::stderr(a0) } };
 const _: () = { fn f(a0: &kvraft::config::NodeDirectory, a1: &str) -> std::path::PathBuf { <kvraft::config::NodeDirectory>::socket(a0, a1) } };
-const _: () = { fn f(a0: &kvraft::config::NodeDirectory) -> [std::path::PathBuf; 3] { <kvraft::config::NodeDirectory>::sockets(a0) } };
 const _: () = { fn f(a0: &kvraft::config::NodeDirectory) -> std::result::Result<(), kvraft::config::LayoutError> { <kvraft::config::NodeDirectory>::create(a0) } };
 const _: () = { fn f(a: kvraft::config::NodeDirectory) -> impl std::clone::Clone + std::cmp::Eq + std::cmp::PartialEq + std::fmt::Debug + std::marker::Send + std::marker::Sync + std::marker::Unpin { a } };
 const _: () = { use kvraft::config::NodeSettings; };
@@ -646,7 +645,6 @@ const _: () = { fn f(a: kvraft::config::UserLimits) -> impl serde::ser::Serializ
 const _: () = { fn f<'de>(a: kvraft::config::UserLimits) -> impl serde::de::Deserialize<'de> where kvraft::config::UserLimits: std::default::Default { a } };
 const _: () = { use kvraft::config::clients; };
 const _: () = { use kvraft::config::clients::Clients; };
-const _: () = { fn f(a: &mut kvraft::config::clients::Clients) { match &*a { kvraft::config::clients::Clients { max_connections: a0, watch_progress_millis: a1, allowed_origins: a2, allowed_hosts: a3, metrics_token_file: a4, tokens: a5, audit: a6, limits: a7 } => { type_of(a0).is::<std::option::Option<u32>>(); type_of(a1).is::<u64>(); type_of(a2).is::<std::vec::Vec<std::string::String>>(); type_of(a3).is::<std::vec::Vec<std::string::String>>(); type_of(a4).is::<std::option::Option<std::path::PathBuf>>(); type_of(a5).is::<kvraft::config::TokenSettings>(); type_of(a6).is::<kvraft::config::AuditSettings>(); type_of(a7).is::<kvraft::config::LimitSettings>(); *a = kvraft::config::clients::Clients { max_connections: any(), watch_progress_millis: any(), allowed_origins: any(), allowed_hosts: any(), metrics_token_file: any(), tokens: any(), audit: any(), limits: any() }; } } } };
 const _: () = { fn f(a0: &kvraft::config::clients::Clients) -> bool { <kvraft::config::clients::Clients>::is_default(a0) } };
 const _: () = { fn f(a: kvraft::config::clients::Clients) -> impl serde::ser::Serialize + std::clone::Clone + std::cmp::Eq + std::cmp::PartialEq + std::default::Default + std::fmt::Debug + std::marker::Send + std::marker::Sync + std::marker::Unpin { a } };
 const _: () = { fn f<'de>(a: kvraft::config::clients::Clients) -> impl serde::de::Deserialize<'de> where kvraft::config::clients::Clients: std::default::Default { a } };
@@ -3822,7 +3820,6 @@ const _: () = { fn f(a: &kvraft::node::send_queue::Taken) { type_of(a).is::<kvra
 const _: () = { use kvraft::node::peer_connector; };
 const _: () = { use kvraft::node::peer_connector::PeerConnector; };
 const _: () = { fn f(a: &mut kvraft::node::peer_connector::PeerConnector) { match &*a { kvraft::node::peer_connector::PeerConnector { .. } => { } } } };
-const _: () = { fn f(a0: &kvraft::config::PeerUrls, a1: bool) -> kvraft::node::peer_connector::PeerConnector { <kvraft::node::peer_connector::PeerConnector>::new(a0, a1) } };
 const _: () = { async fn f(a0: &mut kvraft::node::peer_connector::PeerConnector, a1: kvraft::types::ClusterId, a2: std::option::Option<&kvraft::tls::Credentials>) -> std::result::Result<kvraft::rpc::Socket, std::string::String> { <kvraft::node::peer_connector::PeerConnector>::connect_as_peer(a0, a1, a2).await } };
 const _: () = { fn f(a0: &mut kvraft::node::peer_connector::PeerConnector) { <kvraft::node::peer_connector::PeerConnector>::works(a0) } };
 const _: () = { fn f(a0: &mut kvraft::node::peer_connector::PeerConnector) -> bool { <kvraft::node::peer_connector::PeerConnector>::fails(a0) } };
@@ -4706,7 +4703,6 @@ const _: () = { use kvraft::rpc::Socket; };
 const _: () = { fn f(a: &mut kvraft::rpc::Socket) { match &*a { kvraft::rpc::Socket { .. } => { } } } };
 const _: () = { fn f(a0: std::vec::Vec<u8>, a1: kvraft::tls::MaybeTlsStream) -> kvraft::rpc::Socket { <kvraft::rpc::Socket>::after(a0, a1) } };
 const _: () = { async fn f(a0: kvraft::rpc::Stream, a1: std::option::Option<&kvraft::tls::Credentials>, a2: std::option::Option<&str>) -> std::io::Result<kvraft::rpc::Socket> { <kvraft::rpc::Socket>::client(a0, a1, a2).await } };
-const _: () = { fn f(a0: &kvraft::rpc::Socket) -> std::string::String { <kvraft::rpc::Socket>::remote_address(a0) } };
 const _: () = { fn f(a0: &kvraft::rpc::Socket) -> std::option::Option<std::sync::Arc<kvraft::tls::RemoteCertificate>> { <kvraft::rpc::Socket>::remote(a0) } };
 const _: () = { fn f(a: kvraft::rpc::Socket) -> impl std::convert::From<kvraft::rpc::Stream> + std::convert::From<kvraft::tls::MaybeTlsStream> + std::fmt::Debug + std::marker::Send + std::marker::Unpin { a } };
 const _: () = { use kvraft::rpc::Stream; };
@@ -14348,7 +14344,6 @@ const _: () = { async fn f(a0: &kvraft::tls::Credentials, a1: tokio::net::TcpStr
 const _: () = { fn f(a: kvraft::tls::Credentials) -> impl std::clone::Clone + std::fmt::Debug + std::marker::Send + std::marker::Sync + std::marker::Unpin { a } };
 const _: () = { use kvraft::tls::MaybeTlsStream; };
 const _: () = { fn f(a: &mut kvraft::tls::MaybeTlsStream) { match &*a { kvraft::tls::MaybeTlsStream { .. } => { } } } };
-const _: () = { fn f(a0: &kvraft::tls::MaybeTlsStream) -> std::string::String { <kvraft::tls::MaybeTlsStream>::remote_address(a0) } };
 const _: () = { fn f(a0: &kvraft::tls::MaybeTlsStream) -> bool { <kvraft::tls::MaybeTlsStream>::is_tls(a0) } };
 const _: () = { fn f(a0: &kvraft::tls::MaybeTlsStream) -> (&'static str,) { let result = (<kvraft::tls::MaybeTlsStream>::scheme(a0),); result } };
 const _: () = { fn f(a0: &kvraft::tls::MaybeTlsStream) -> std::option::Option<std::sync::Arc<kvraft::tls::RemoteCertificate>> { <kvraft::tls::MaybeTlsStream>::remote(a0) } };
@@ -15405,7 +15400,6 @@ const _: () = { fn f(a0: &kvraft::node::sender::PeerLink) { <kvraft::node::sende
 const _: () = { fn f(a0: &kvraft::node::sender::PeerLink) -> u64 { <kvraft::node::sender::PeerLink>::dropped(a0) } };
 const _: () = { fn f(a0: &kvraft::node::sender::PeerLink) -> usize { <kvraft::node::sender::PeerLink>::queued_bytes(a0) } };
 const _: () = { fn f(a: kvraft::node::sender::PeerLink) -> impl std::default::Default + std::fmt::Debug { a } };
-const _: () = { fn f(a: &mut kvraft::node::sender::PeerSender) { match &*a { kvraft::node::sender::PeerSender { link: a0, cluster: a1, from: a2, to: a3, urls: a4, local_only: a5, tls: a6, keys: a7 } => { type_of(a0).is::<std::rc::Rc<kvraft::node::sender::PeerLink>>(); type_of(a1).is::<kvraft::types::ClusterId>(); type_of(a2).is::<kvraft::client::NodeId>(); type_of(a3).is::<kvraft::client::NodeId>(); type_of(a4).is::<kvraft::config::PeerUrls>(); type_of(a5).is::<bool>(); type_of(a6).is::<std::option::Option<kvraft::tls::Credentials>>(); type_of(a7).is::<std::option::Option<std::rc::Rc<_>>>(); *a = kvraft::node::sender::PeerSender { link: any(), cluster: any(), from: any(), to: any(), urls: any(), local_only: any(), tls: any(), keys: any() }; } } } };
 const _: () = { async fn f(a0: kvraft::node::sender::PeerSender) { <kvraft::node::sender::PeerSender>::run(a0).await } };
 const _: () = { fn f(a: kvraft::node::sender::PeerSender) -> impl std::marker::Unpin { a } };
 const _: () = { fn f<D>(a: &mut kvraft::node::status::NodeView<D>) where D: kvraft::storage::Disk { match &*a { kvraft::node::status::NodeView { replica: a0, clock: a1, config: a2, faults: a3 } => { type_of(a0).is::<std::rc::Rc<std::cell::RefCell<kvraft::replica::Replica<kvraft::consensus::raft::Raft, D>>>>(); type_of(a1).is::<kvraft::node::clock::Clock>(); type_of(a2).is::<kvraft::config::NodeConfig>(); type_of(a3).is::<std::rc::Rc<kvraft::node::faults::Faults>>(); *a = kvraft::node::status::NodeView { replica: any(), clock: any(), config: any(), faults: any() }; } } } };

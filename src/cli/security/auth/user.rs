@@ -7,7 +7,7 @@ use crate::Global;
 use crate::common::etcd_connection::{self, EtcdConnectOptions};
 use crate::common::job::{Job, Needs};
 use crate::common::login_options::new_password;
-use crate::failure::CommandResult;
+use crate::failure::{CommandResult, Failure};
 use crate::keys::key_encoding;
 
 /// Subcommands of `kvctl user`.
@@ -113,6 +113,11 @@ async fn run(global: &Global, command: User) -> CommandResult {
         User::Add { user, .. } | User::Delete(user) | User::Get(user) | User::Passwd(user) => user,
         User::GrantRole(both) | User::RevokeRole(both) => &both.user,
     };
+    // etcdctl reads NAME:PASSWORD here. As a name, the password would show in every list of users.
+    if matches!(command, User::Add { no_password: false, .. }) && user.contains(':') {
+        return Err(Failure::usage("the name of a user with a password cannot contain `:`")
+            .next("give only the name, and the password at the prompt or on standard input"));
+    }
     let etcd = etcd_connection::client(global, reach)?;
     let mut fields = json!({ "user": user });
     let text = match &command {

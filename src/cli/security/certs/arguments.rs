@@ -167,6 +167,8 @@ pub struct Rotate {
 }
 
 /// Revoke certificates, and end the connections and watches that use them
+///
+/// With --dir, a revocation takes effect on each host once you have installed its new files.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:

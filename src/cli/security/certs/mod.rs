@@ -104,7 +104,7 @@ async fn run(global: &Global, CertsCommand { dir, command }: CertsCommand) -> Co
             issued.map(|serials| Outcome { serials: Some(serials), notes: vec![note] })
         }
         Certs::Rotate(command) => rotate(certs, &directory, &config, &command),
-        Certs::Revoke(command) => revoke(&directory, &command),
+        Certs::Revoke(command) => revoke(&directory, &config, dir.is_some(), &command),
     };
     let Outcome { serials, notes } = outcome.map_err(|error| explain(global, error))?;
     let mut rows = certificates::list(&directory).map_err(|error| explain(global, error))?;
@@ -194,18 +194,32 @@ fn rotate(
     Ok(Outcome { serials: Some(serials), notes: vec![note] })
 }
 
-fn revoke(directory: &ClusterDirectory, command: &Revoke) -> Result<Outcome, CertificateError> {
+fn revoke(
+    directory: &ClusterDirectory,
+    config: &ClusterConfig,
+    is_for_hosts: bool,
+    command: &Revoke,
+) -> Result<Outcome, CertificateError> {
     let mut authority = Authority::open(directory)?;
     let (serials, removed) = match command.replaced {
         true => authority.revoke_replaced()?,
         false => (authority.revoke(&command.targets)?, Vec::new()),
     };
-    let mut notes: Vec<_> =
-        removed.iter().map(|it| format!("`{it}` is no longer trusted")).collect();
-    notes.push(match serials.is_empty() {
-        true => "no certificate was left to revoke".to_owned(),
-        false => "connections that use them end within a second".to_owned(),
-    });
+    let mut notes = Vec::from_iter(removed.iter().map(|it| format!("removed `{it}` from ca.crt")));
+    if serials.is_empty() && removed.is_empty() {
+        notes.push("no certificate was left to revoke".to_owned());
+    } else if is_for_hosts {
+        output::warn(format!(
+            "not in effect yet: each host accepts these certificates until you copy {}/HOST to it \
+             and restart its node; see {}",
+            directory.tls().display(),
+            Command::runbook("standalone"),
+        ));
+    } else if config.tls.mode == TlsMode::Off || !config.tls.client_certificates {
+        output::warn("this locks no client out, because the cluster asks for no certificates");
+    } else {
+        notes.push("connections that use them end within a second".to_owned());
+    }
     Ok(Outcome { serials: Some(serials), notes })
 }
 

@@ -1,5 +1,7 @@
 //! The backup of a node on this machine, from its log.
 
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use super::{Destination, Fetched};
@@ -36,8 +38,9 @@ pub async fn fetch(
 ) -> Result<Fetched, HandleError> {
     let data = DataDirectory::at(directory)?;
     let identity = data.identity()?.ok_or_else(|| SaveError::NoLog(directory.to_owned()))?;
-    let scratch =
-        tempfile::Builder::new().prefix("kvctl-").tempdir().map_err(SaveError::Scratch)?;
+    let mut builder = tempfile::Builder::new();
+    builder.prefix("kvctl-").permissions(Permissions::from_mode(0o700));
+    let scratch = builder.tempdir().map_err(SaveError::Scratch)?;
     let copy = scratch.path().to_owned();
     let read = move || LogState::read(&data.log(), identity, &copy);
     let state = background::run(cluster, Activity::ReadingLog, read).await?;

@@ -53,6 +53,8 @@ impl GoTests {
         redirects: bool,
     ) -> io::Result<GoTests> {
         let directory = TempDir::with_prefix("kvraft-go-")?;
+        // It gets a copy of the user's Go settings, which may name a proxy with its password.
+        fs::set_permissions(&directory, fs::Permissions::from_mode(0o700))?;
         let at = |name: &str| directory.path().join(name);
         fs::create_dir(at("bin"))?;
         fs::create_dir(at(PACKAGES))?;

@@ -8,6 +8,7 @@ use crate::sender::{PeerLink, PeerSender};
 use kvraft_chaos::link::{Link, Policy, set_faults};
 use kvraft_config::PeerUrls;
 use kvraft_consensus::Configuration;
+use kvraft_discovery::peer_connector::Reach;
 use kvraft_evidence::keys::split_key;
 use kvraft_net::tls::CertificateInfo;
 use kvraft_peer::WireFormat;
@@ -162,6 +163,14 @@ impl<C: WireFormat> Peers<C> {
         Peer { urls, resends, faults, overtaking, delay_link, link, task, ends_at: None }
     }
 
+    fn reach(&self) -> Reach {
+        if !self.local_only {
+            return Reach::Anywhere;
+        }
+        let is_standalone = self.hosts.is_some();
+        if is_standalone || self.tls.is_some() { Reach::ThisMachine } else { Reach::Owner }
+    }
+
     fn spawn_sender(&self, to: NodeId, urls: &PeerUrls, link: &Rc<PeerLink<C>>) -> AbortHandle {
         let sender = PeerSender {
             link: link.clone(),
@@ -169,7 +178,7 @@ impl<C: WireFormat> Peers<C> {
             from: self.own,
             to,
             urls: urls.clone(),
-            local_only: self.local_only,
+            reach: self.reach(),
             tls: self.tls.clone(),
             keys: self.keys.clone(),
         };

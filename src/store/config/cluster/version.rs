@@ -52,7 +52,7 @@ mod tests {
 
     #[test]
     fn versions_are_compared_by_number() {
-        assert!(is_newer("99.0.0") && is_newer("0.1.10") && !is_newer(BUILD));
+        assert!(is_newer("99.0.0") && is_newer("0.10.0") && !is_newer(BUILD));
         assert!(!is_newer("0.0.99") && !is_newer("") && !is_newer("newest"));
     }
 

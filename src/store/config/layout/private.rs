@@ -17,7 +17,7 @@ use super::LayoutError;
 
 /// Creates the directory at `path` and its missing parents, and syncs their parents: after a power
 /// cut, a durable log is lost if the directory around it is not durable too.
-pub(super) fn create(path: &Path) -> Result<(), LayoutError> {
+pub fn create(path: &Path) -> Result<(), LayoutError> {
     let is_missing = |it: &&Path| !it.as_os_str().is_empty() && !it.exists();
     let missing: Vec<&Path> = path.ancestors().take_while(is_missing).collect();
     for directory in missing.into_iter().rev() {

@@ -117,6 +117,11 @@ pub static SETTINGS: &[Setting] = &[
         "Host names that HTTP requests may use, besides localhost and IP addresses.",
     ),
     Setting::new(
+        "clients.allowed_local_users",
+        "Users of this machine who may read and change the store like its owner, such as the user \
+         of a container: names, numbers, or * for everyone.",
+    ),
+    Setting::new(
         "clients.metrics_token_file",
         "File with a token that requests for /metrics must send.",
     )
