@@ -109,7 +109,7 @@ impl schema::Server for AuditedControl {
         params: schema::TakeSnapshotParams,
         results: schema::TakeSnapshotResults,
     ) -> Result<(), capnp::Error> {
-        self.access.record_owners_request("Defragment", None);
+        self.access.record_owners_request("TakeSnapshot", None);
         Rc::clone(&self.services.server).take_snapshot(params, results).await
     }
 

@@ -97,7 +97,7 @@ impl schema::Server for RemoteControl {
         params: schema::TakeSnapshotParams,
         results: schema::TakeSnapshotResults,
     ) -> Result<(), capnp::Error> {
-        self.require_root("Defragment", None).await?;
+        self.require_root("TakeSnapshot", None).await?;
         Rc::clone(&self.services.server).take_snapshot(params, results).await
     }
 
