@@ -119,6 +119,12 @@ mod tests {
     use super::*;
 
     #[test]
+    fn only_a_stored_quota_may_have_an_ambiguous_unit() {
+        assert!("2Gb".parse::<Quota>().is_err());
+        assert_eq!(serde_json::from_str::<Quota>(r#""2Gb""#).unwrap(), Quota::Bytes(2_000_000_000));
+    }
+
+    #[test]
     fn parsing_and_display_round_trip() {
         for (text, quota) in [
             ("off", Quota::Off),

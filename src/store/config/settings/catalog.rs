@@ -44,8 +44,8 @@ pub static SETTINGS: &[Setting] = &[
     ),
     Setting::new(
         "protected",
-        "If true, a command that would break the quorum needs --yes. Set it if other people use \
-         the cluster.",
+        "If true, a command that would break the quorum or remove the cluster needs --yes. Set it \
+         if other people use the cluster.",
     )
     .changed_by(Change::AtOnce),
     Setting::new(
