@@ -118,6 +118,7 @@ fn supervise(arguments: Arguments) -> anyhow::Result<()> {
     let subscriber = log::subscriber(format, filter, context, std::io::stderr, colours);
     tracing::subscriber::set_global_default(subscriber)?;
     if let Some(socket) = &arguments.relay {
+        kvraft_config::steady_clock::follow(directory.path());
         return Ok(local.block_on(&runtime, kvraft_relay::run(socket))?);
     }
     let options = Options {

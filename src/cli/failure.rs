@@ -266,6 +266,7 @@ impl From<LaunchError> for Failure {
             LaunchError::Differs { .. } => Failure::usage(error.to_string()),
             LaunchError::NotReady { .. } => Failure::new(Exit::NoQuorum, error.to_string()),
             LaunchError::Control(error) => error.into(),
+            LaunchError::Copied(error) => maintenance::of_copy(&error),
             other => Failure::failed(other.to_string()),
         }
     }

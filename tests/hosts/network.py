@@ -19,7 +19,6 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 
-BUMP = "--bump-revision", "1000000000", "--mark-compacted"
 
 if os.environ.get("KVRAFT_TEST_NAMESPACES") != "1":
     raise SystemExit("these tests change the network and /etc/hosts: run them with make")

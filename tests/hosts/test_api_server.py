@@ -3,7 +3,7 @@
 import json
 
 from kubernetes import KubernetesTest
-from network import BUMP, wait_until
+from network import wait_until
 
 BASE = "/api/v1/namespaces/default/"
 
@@ -63,7 +63,7 @@ class ApiServer(KubernetesTest):
         self.kvctl("snapshot", "save", "backup.snap")
         self.add("lost")
         self.wipe(*self.NAMES)
-        self.restore("h1", *BUMP)
+        self.restore("h1")
         self.start(*self.NAMES)
         self.wait_ready(*self.NAMES)
         for resource in KINDS.values():

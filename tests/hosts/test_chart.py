@@ -8,7 +8,7 @@ import unittest
 
 import yaml
 from kubernetes import KubernetesTest
-from network import BUMP, ROOT, Monitor, run, wait_until
+from network import ROOT, Monitor, run, wait_until
 
 CHART = ROOT / "ops/helm/kvraft"
 DOMAIN = "kv-peers.default.svc.cluster.local"
@@ -188,7 +188,7 @@ class Release(KubernetesTest):
         self.assertGreater(self.voters()["kv-0"], 7)
         self.lose_volumes("kv-0", "kv-1")
         self.wait_for_status("kv-0", "kvctl cluster recover")
-        self.inside("kv-2", "cluster", "recover", *DATA, *BUMP, "--yes")
+        self.inside("kv-2", "cluster", "recover", *DATA, "--yes")
         self.assertGreater(self.voters()["kv-1"], 7)
 
     def backups(self):
@@ -212,5 +212,5 @@ class Release(KubernetesTest):
         self.wait_for_status("kv-0", "Is its volume mounted?")
         with backup.open() as file:
             host = "--host", f"kv-0.{DOMAIN}"
-            self.inside("kv-0", "snapshot", "restore", "-", *DATA, *host, *BUMP, stdin=file)
+            self.inside("kv-0", "snapshot", "restore", "-", *DATA, *host, stdin=file)
         self.voters()

@@ -2,7 +2,7 @@
 
 import shutil
 
-from network import BUMP, HostsTest, wait_until
+from network import HostsTest, wait_until
 
 
 class Generations(HostsTest):
@@ -24,7 +24,7 @@ class Generations(HostsTest):
 
     def test_old_hosts_that_return_first_cannot_undo_a_recovery(self):
         self.stop(*self.NAMES)
-        self.kvctl("cluster", "recover", "--data", self.data("h1"), "--yes", *BUMP)
+        self.kvctl("cluster", "recover", "--data", self.data("h1"), "--yes")
         self.start("h1")
         self.wait_ready("h1")
         self.kvctl("put", "greeting", "recovered")
@@ -44,7 +44,7 @@ class Generations(HostsTest):
         self.assertIn("greeting", watch.stdout.readline())
         self.wipe(*self.NAMES)
         for name in self.NAMES:
-            self.assertNotIn("--bump-revision", self.restore(name, *BUMP).stderr)
+            self.restore(name)
         self.start(*self.NAMES)
         self.assert_one_cluster("hello")
         self.assertGreater(self.token(), old_token)
@@ -58,7 +58,7 @@ class Generations(HostsTest):
         self.assertIn("still has the data", self.restore("h1", check=False).stderr)
         self.assert_no_log("h1")
         self.stop("h2", "h3")
-        self.assertIn("--bump-revision", self.restore("h1").stderr)
+        self.restore("h1")
         self.start("h2", "h3", "h1")
         self.assert_waits("h1", "still has the data")
         self.assertEqual(self.get("greeting"), "newer")

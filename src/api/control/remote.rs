@@ -81,7 +81,7 @@ impl NodeClient {
         let mut request = self.client().save_faults_request();
         request.get().set_table(table);
         request.get().set_ledger(ledger);
-        request.get().set_now_millis(kvraft_text::unix_millis());
+        request.get().set_now_millis(kvraft_config::steady_clock::steady_millis());
         let response = self.call(deadline, request.send().promise).await?;
         refused(response.get().map_err(ControlError::malformed("saveFaults"))?.get_refused())
     }

@@ -12,7 +12,6 @@ use serde::Serialize;
 
 use crate::Global;
 use crate::cluster::host_data::{FORCE_HINT, HostData, Replacement};
-use crate::cluster::standalone::service::BUMP;
 use crate::common::connection;
 use crate::common::job::{Job, Needs};
 use crate::common::units::parse_positive_duration;
@@ -20,7 +19,7 @@ use crate::failure::maintenance::of_recovery;
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::output::{self, Format, Table, format_ids};
 use crate::storage::revision_bump::RevisionBump;
-use kvraft_config::{HostPort, PEER_PORT, PeerUrls};
+use kvraft_config::{HostPort, PEER_PORT, PeerUrls, in_use};
 use kvraft_discovery::peer_connector::{PeerConnector, Reach};
 use kvraft_handle::error::Runbook;
 use kvraft_handle::recovery::{Kept, PlannedRecovery, Proposal, RecoveryRequest};
@@ -36,6 +35,10 @@ use kvraft_types::{ClusterId, NodeId};
 /// becomes the only voter. All other nodes are retired: their data is kept, but their IDs are never
 /// used again. Add new nodes with `member add`. Everything that the command changes is backed up
 /// first. The cluster must be down.
+///
+/// The revision jumps ahead and the history is compacted, so that no fencing token is issued twice.
+/// Data that was copied while it was in use, or that has gone back to an older copy, also starts
+/// through this command.
 ///
 /// The command also reads the logs of the other nodes. It refuses if one of them has writes that
 /// may have been acknowledged and would be lost, unless you pass --force.
@@ -57,7 +60,7 @@ Examples:
   kvctl cluster recover --from 1,2
   kvctl cluster recover --from 1,2 --keep-voters --yes
   kvctl cluster up                      afterwards; then `kvctl member add` for each replacement
-  kvctl cluster recover --data /var/lib/kvraft/data --bump-revision 1000000000 --mark-compacted
+  kvctl cluster recover --data /var/lib/kvraft/data
 
 JSON fields: schema_version, survivors: node, term, last_index, last_term, committed (at least),
 goes (first and last entry that this node has and the chosen one lacks), problem; chosen,
@@ -112,7 +115,7 @@ pub fn job(command: Recover) -> Job {
     if command.data.is_some() {
         return Job::new(Needs::NoCluster, command, run);
     }
-    let options: &[&str] = if command.dry_run { &["--dry-run"] } else { &BUMP };
+    let options: &[&str] = if command.dry_run { &["--dry-run"] } else { &[] };
     Job::new(Needs::LocalCluster, command, run).instead(move |_, services, _| {
         let recover = ["cluster", "recover", "--data", services.data()];
         services.run_kvctl("a survivor", &[&recover, options].concat())
@@ -128,7 +131,7 @@ async fn run(global: &Global, command: Recover) -> CommandResult {
     let request = RecoveryRequest {
         survivors: command.from.iter().copied().collect(),
         keeps_voters: command.keep_voters,
-        bump: command.bump.amount(),
+        jump: command.bump.jump(),
     };
     let PlannedRecovery { proposal, change, refill } = global.cluster().plan_recovery(&request)?;
     review(global, command, &proposal)?;
@@ -136,7 +139,7 @@ async fn run(global: &Global, command: Recover) -> CommandResult {
     if !command.dry_run {
         change.prepare()?;
         confirm(global.name.as_str(), command)?;
-        done = Some(change.carry_out()?);
+        done = Some(change.carry_out().await?);
     }
     if let Some(refill) = refill {
         return refill::run(global, command, &proposal.plan, &refill, done).await;
@@ -153,7 +156,7 @@ async fn recover_host(global: &Global, command: &Recover, path: &Path) -> Comman
         Failure::failed(format!("{} has no log", path.display())).next("run this on a survivor")
     })?;
     let (host, is_forced) = (command.host.as_ref(), command.replacement.force);
-    let changes = HostChanges { host, bump: command.bump.amount(), is_forced };
+    let changes = HostChanges { host, jump: command.bump.jump(), is_forced };
     let recovery = recover::plan_host(&data.directory.log(), identity, changes);
     let explain = |error| of_recovery(&error, Runbook::QuorumLoss, &global.kvctl());
     let mut recovery = recovery.map_err(explain)?;
@@ -172,6 +175,7 @@ async fn recover_host(global: &Global, command: &Recover, path: &Path) -> Comman
     if !command.dry_run {
         confirm(&identity.cluster.0.to_string(), command)?;
         done = Some(recovery.carry_out().map_err(explain)?);
+        in_use::clear(path);
     }
     let next = "next: start this node unless it runs; the other hosts join it by themselves";
     finish(global, &proposal.plan, done.as_ref(), next)
@@ -208,9 +212,8 @@ fn review(global: &Global, command: &Recover, proposal: &Proposal) -> Result<(),
         }
     }
     newer_logs::check(global, command, proposal)?;
-    let can_proceed = command.dry_run || command.yes || io::stdin().is_terminal();
-    if plan.acknowledged_may_be_lost && proposal.can_bump && can_proceed {
-        command.bump.warn_if_missing();
+    if command.dry_run || command.yes || io::stdin().is_terminal() {
+        command.bump.explain();
     }
     Ok(())
 }
@@ -251,7 +254,7 @@ fn print_whole_log_plan(plan: &RecoveryPlan, comparison: &Comparison) -> Result<
         ),
         true if 2 * plan.missing.len() <= plan.voters_before.len() => format!(
             "LOST, if the missing nodes had them: all entries from {index} on. Acknowledged writes \
-             may be among them, because the members have changed since."
+             may be among them, because the members have changed since, or the data is a copy."
         ),
         true => format!(
             "LOST, if the missing nodes had them: all entries from {index} on. Acknowledged writes \
@@ -275,7 +278,7 @@ fn print_committed_plan(plan: &RecoveryPlan, comparison: &Comparison) -> Result<
     print_survivors(plan, comparison, "not known to be committed")?;
     output::line(format!(
         "LOST: all entries from {} on, because etcd keeps only what node {} knows to be committed. \
-         Acknowledged writes may be among them, and their revisions will be issued again.",
+         Acknowledged writes may be among them.",
         plan.index, plan.chosen
     ))?;
     output::line(format!(

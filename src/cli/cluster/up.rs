@@ -16,7 +16,7 @@ use crate::output::{self, Format, Progress};
 use kvraft_advice::Advice;
 use kvraft_config::{
     ClusterConfig, ClusterDirectory, Durability, Home, LogFormat, MAX_NODES, SlowMotion,
-    TimeoutMode, TlsMode, Transport, in_use, timeout_mode,
+    TimeoutMode, TlsMode, Transport, timeout_mode,
 };
 use kvraft_consensus::{Algorithm, FaultModel};
 use kvraft_control::health::ClusterReport;
@@ -173,9 +173,6 @@ pub async fn run(global: &Global, command: Up) -> CommandResult {
     warn_about_size(config.nodes as usize, config.fault_model());
     if config.durability == Durability::None {
         output::warn("durability is none: a power cut loses acknowledged writes");
-    }
-    if in_use::was_copied(directory.path()) {
-        output::warn(in_use::COPY_WARNING);
     }
     let running = launch::connect_or_adopt(&directory, &StartOptions::default()).await.is_ok();
     if running && command.foreground {

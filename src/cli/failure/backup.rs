@@ -2,7 +2,7 @@
 
 use super::{Exit, Failure, NAME_MEMBERS, see_real_etcd};
 use kvraft_advice::Command;
-use kvraft_backup_file::{PassphraseError, UnpackError};
+use kvraft_backup_file::{LosesAuth, PassphraseError, UnpackError};
 use kvraft_handle::error::{DownloadProblem, RestoreError, SaveError};
 use kvraft_supervisor::backup::BackupError;
 
@@ -14,6 +14,13 @@ const NOTHING_CREATED: &str = "nothing was created";
 impl From<BackupError> for Failure {
     fn from(error: BackupError) -> Failure {
         Failure::failed(error.to_string())
+    }
+}
+
+impl From<LosesAuth> for Failure {
+    fn from(error: LosesAuth) -> Failure {
+        Failure::failed(error.to_string())
+            .next("pass --drop-auth, and add the users to etcd before clients can reach it")
     }
 }
 
@@ -106,6 +113,7 @@ impl From<RestoreError> for Failure {
         let failure = Failure::failed(error.to_string());
         match error {
             RestoreError::OptionsOfTool => Failure { exit: Exit::Usage, ..failure },
+            RestoreError::LosesAuth(error) => error.into(),
             RestoreError::Interrupted { .. } => Failure { exit: Exit::Interrupted, ..failure },
             RestoreError::Backup { cluster, source } => match *source {
                 BackupError::Exists { .. } => failure.next(NAME_ANOTHER).suggest(

@@ -2,6 +2,7 @@
 
 use super::{Exit, Failure};
 use kvraft_advice::{Advice, Command, Kvctl};
+use kvraft_config::in_use::{self, CopiedInUse};
 use kvraft_handle::error::{RecoveryError, Runbook, UpgradeError};
 use kvraft_supervisor::recover::RecoverError;
 use kvraft_supervisor::rolling_restart::RestartError;
@@ -23,9 +24,9 @@ impl From<RecoveryError> for Failure {
         match error {
             RecoveryError::CannotKeepVoters => Failure::usage(message)
                 .next("omit --keep-voters; new members take the places of the others"),
-            RecoveryError::CannotBump => Failure::usage(message)
-                .next("only a restore can: save a survivor with `snapshot save FILE --stale`")
-                .next("then use `snapshot restore FILE --engine etcd --bump-revision AMOUNT`"),
+            RecoveryError::NotRaised(_) => Failure::failed(message).next(
+                "to recover as etcd does, and issue lost revisions again, pass --keep-revisions",
+            ),
             RecoveryError::Failed { cluster, runbook, source } => {
                 of_recovery(&source, runbook, &cluster.kvctl)
             }
@@ -44,6 +45,21 @@ pub fn of_recovery(error: &RecoverError, runbook: Runbook, kvctl: &Kvctl) -> Fai
         }
         _ => failure.suggest("see the runbook", Command::runbook(runbook.name())),
     }
+}
+
+pub fn of_copy(error: &CopiedInUse) -> Failure {
+    let kvctl = Kvctl::named(error.0.file_name().unwrap_or_default().to_string_lossy());
+    Failure::failed(error.to_string())
+        .next("to copy a running cluster, use `kvctl cluster fork` on the original")
+        .suggest("after a move, look for the rescued original", Command::kvctl("cluster list"))
+        .next(format!(
+            "or continue with this data, unless it is Byzantine: {} --from IDS",
+            kvctl.command("cluster recover")
+        ))
+        .next(format!(
+            "only if no node has run since the copy began, delete {}",
+            error.0.join(in_use::FILE).display()
+        ))
 }
 
 /// Returns the steps that remain of a recovery which must still add `missing` nodes.

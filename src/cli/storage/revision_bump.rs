@@ -1,29 +1,39 @@
-//! Options with which a restore or a recovery keeps revisions from being issued twice.
+//! Options for the revision at which a restored or recovered cluster continues.
+
+use std::time::Duration;
 
 use crate::output;
+use kvraft_control::call_record::unix_micros;
+use kvraft_hosts::revision_jump::RevisionJump;
 
 #[derive(Debug, clap::Args)]
 pub struct RevisionBump {
-    /// Add this to the revision; it must exceed the number of lost writes, such as 1000000000
-    #[arg(long, value_name = "N", requires = "mark_compacted",
-          value_parser = clap::value_parser!(u64).range(1..=1 << 50))]
+    /// Keep the revision and the whole history; lost revisions and fencing tokens are issued again
+    #[arg(long, conflicts_with_all = ["bump_revision", "mark_compacted"])]
+    keep_revisions: bool,
+    /// Add this to the revision [default: raise it to the Unix time in microseconds]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=1 << 50))]
     bump_revision: Option<u64>,
-    /// Compact the history before the new revision, so that old watches end with an error
-    #[arg(long, requires = "bump_revision")]
+    /// Compact the history before the new revision; accepted as in etcdutl, and the default
+    #[arg(long)]
     mark_compacted: bool,
 }
 
 impl RevisionBump {
-    pub fn amount(&self) -> u64 {
-        self.bump_revision.unwrap_or(0)
+    pub fn jump(&self) -> RevisionJump {
+        match self.bump_revision {
+            Some(amount) => RevisionJump::By(amount),
+            None if self.keep_revisions => RevisionJump::None,
+            None => RevisionJump::ToTime(Duration::from_micros(unix_micros())),
+        }
     }
 
-    pub fn warn_if_missing(&self) {
-        if self.bump_revision.is_none() {
-            output::warn(
-                "lost revisions and fencing tokens will be issued again, and watches can miss \
-                 writes; if the old cluster had clients, use --bump-revision 1000000000 \
-                 --mark-compacted",
+    /// Explains the default, whose large revisions would surprise.
+    pub fn explain(&self) {
+        if let RevisionJump::ToTime(_) = self.jump() {
+            output::note(
+                "the revision jumps ahead, so that no fencing token repeats, and old watches fail; \
+                 --keep-revisions keeps it and the history",
             );
         }
     }

@@ -20,9 +20,7 @@ impl fmt::Display for Caveat {
                 "the file has no checksum, so damage can go unnoticed, and a copy of \
                  member/snap/db can lack the latest writes: prefer `snapshot save`",
             ),
-            Caveat::LosesUsers => {
-                f.write_str("users and roles are not converted: etcd will allow every request")
-            }
+            Caveat::LosesUsers => f.write_str("users and roles are not converted"),
         }
     }
 }

@@ -100,11 +100,23 @@ impl Summary {
         self.etcd.as_ref().is_some_and(|etcd| !etcd.has_checksum).then_some(Caveat::NoChecksum)
     }
 
-    /// Returns what [`Contents::write_for_etcd`] loses.
-    pub fn conversion_caveat(&self) -> Option<Caveat> {
-        (self.etcd.is_none() && self.users + self.roles > 0).then_some(Caveat::LosesUsers)
+    /// Returns what [`Contents::write_for_etcd`] loses. Authentication may be lost only on request.
+    pub fn check_conversion(&self, drops_auth: bool) -> Result<Option<Caveat>, LosesAuth> {
+        if self.etcd.is_some() || drops_auth {
+            return Ok(None);
+        }
+        if self.auth_enabled {
+            return Err(LosesAuth);
+        }
+        Ok((self.users + self.roles > 0).then_some(Caveat::LosesUsers))
     }
 }
+
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the backup requires logins, but its users cannot be converted: etcd would allow every request"
+)]
+pub struct LosesAuth;
 
 impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -16,11 +16,11 @@ mod source;
 mod stream;
 
 pub use caveat::Caveat;
-pub use contents::{Contents, Summary};
+pub use contents::{Contents, LosesAuth, Summary};
 pub use error::{NameList, UnpackError};
 pub use memory_copy::memory_file;
 pub use passphrase::{PassphraseError, read_passphrase};
 pub use progress::{BytesRead, input_length};
-pub use retention::OlderBackups;
+pub use retention::{OlderBackups, may_replace};
 pub use source::Source;
 pub use stream::FileFormat;

@@ -1,4 +1,4 @@
-//! Deletion of older backups, but only of those that are certainly of one cluster.
+//! Deletion and replacement of older backups, but only of those that are certainly of one cluster.
 
 use std::fs::{self, File};
 use std::io::{self, Read};
@@ -46,7 +46,15 @@ impl OlderBackups {
     }
 }
 
-/// Returns the bytes in which a backup has the id of its cluster.
+/// True if nothing but an older backup of the same cluster is lost if `new` takes the name `old`.
+pub fn may_replace(new: &Path, old: &Path, passphrase: Option<&str>) -> bool {
+    let Ok(metadata) = fs::metadata(old) else { return true };
+    let is_same_cluster = || cluster_of(old, passphrase) == cluster_of(new, passphrase);
+    metadata.is_file() && (metadata.len() == 0 || is_same_cluster())
+}
+
+/// Returns the bytes in which a backup has the id of its cluster. etcd's snapshots name no cluster,
+/// and all have the same magic number there.
 fn cluster_of(path: &Path, passphrase: Option<&str>) -> Option<Vec<u8>> {
     let mut header = [0; CLUSTER_ID_RANGE.end];
     match open_encrypted(path) {

@@ -114,6 +114,11 @@ impl Diagnosis {
         Diagnosis { nearly_full: None, ..self }
     }
 
+    /// Returns true if nodes may give wrong answers, because they hold different data.
+    pub fn has_diverged(&self) -> bool {
+        self.health.has(ProblemKind::StatesDiffer)
+    }
+
     /// Returns true if a disk is full or the quota is used up.
     pub fn lacks_space(&self) -> bool {
         self.health.has(ProblemKind::DiskFull) || is_quota_used_up(&self.health)

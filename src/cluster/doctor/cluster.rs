@@ -18,7 +18,7 @@ pub fn check(
 ) -> DoctorCheck {
     match diagnosis.remedy(kvctl, store, access) {
         None => DoctorCheck::ok(NAME, HEALTHY),
-        Some(it) if diagnosis.headline.accepts_writes() => {
+        Some(it) if diagnosis.headline.accepts_writes() && !diagnosis.has_diverged() => {
             DoctorCheck::warn(NAME, diagnosis.to_string(), it)
         }
         Some(it) => DoctorCheck::fail(NAME, diagnosis.to_string(), it),

@@ -116,6 +116,10 @@ impl Driver for Etcd {
         false
     }
 
+    fn repairs_lost_end(&self) -> bool {
+        false
+    }
+
     fn main_process(
         &self,
         recorded: Option<&Identity>,

@@ -57,6 +57,10 @@ impl Driver for Kvraft {
         true
     }
 
+    fn repairs_lost_end(&self) -> bool {
+        true
+    }
+
     fn main_process(
         &self,
         recorded: Option<&Identity>,

@@ -100,6 +100,9 @@ pub trait Driver: Engine {
     /// True if `kvnode init` must create a node's data before its first run.
     fn needs_init(&self) -> bool;
 
+    /// True if a node gets the lost end of its log from its peers, and marks that end as it runs.
+    fn repairs_lost_end(&self) -> bool;
+
     /// Returns the process of a node that gets its signals and limits.
     fn main_process(
         &self,

@@ -12,7 +12,7 @@ mod held_file;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirBuilder, File};
 use std::io;
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 
@@ -39,6 +39,8 @@ pub struct DataWatch {
     node_directory: PathBuf,
     /// Parent of the node's directory. The sidecar never creates it.
     nodes: File,
+    /// Place for the files if that parent is deleted.
+    pub outer_rescue: Option<PathBuf>,
     etcd: Pid,
     held: BTreeMap<PathBuf, HeldFile>,
     /// True once etcd has started. Before, it may cut a torn end off its log.
@@ -69,6 +71,7 @@ impl DataWatch {
         Ok(DataWatch {
             node_directory: node_directory.to_owned(),
             nodes: File::open(node_directory.parent().unwrap_or(node_directory))?,
+            outer_rescue: None,
             etcd: Pid::from_raw(etcd as i32),
             held: BTreeMap::new(),
             has_started: false,
@@ -101,7 +104,12 @@ impl DataWatch {
         self.wait_until_quiet();
         let nodes = self.nodes_directory();
         if accident_of(nodes, &self.nodes).is_some() {
-            return Some(format!("{} was deleted or moved while etcd ran", nodes.display()));
+            let failure = self.rescue().err().map(|why| format!("; its data is not saved: {why}"));
+            let failure = failure.unwrap_or_default();
+            return Some(format!(
+                "{} was deleted or moved while etcd ran{failure}",
+                nodes.display()
+            ));
         }
         let outcome = match self.put_all_back(&cause) {
             Ok(()) if cause.accident != Accident::Changed => {
@@ -119,6 +127,22 @@ impl DataWatch {
         // If this fails too, etcd finds no log, or reports the damage itself.
         let _ = fs::write(note_file(&self.node_directory), format!("{report}\n"));
         Some(report)
+    }
+
+    /// Copies the files out of a cluster that was deleted. A renamed cluster still has them.
+    fn rescue(&self) -> io::Result<()> {
+        let Some(outer) = self.outer_rescue.as_ref().filter(|path| path.exists()) else {
+            return Ok(());
+        };
+        if self.nodes.metadata()?.nlink() > 0 {
+            return Ok(());
+        }
+        for (path, file) in &self.held {
+            let to = outer.join(path.strip_prefix(&self.node_directory).map_err(io::Error::other)?);
+            DirBuilder::new().recursive(true).mode(0o700).create(to.parent().unwrap_or(outer))?;
+            file.copy_to(&to)?;
+        }
+        Ok(())
     }
 
     fn nodes_directory(&self) -> &Path {

@@ -10,8 +10,8 @@ use tokio::sync::watch;
 
 use crate::peers::Peers;
 use kvraft_chaos::FaultTable;
+use kvraft_config::steady_clock::steady_millis;
 use kvraft_node::faults::{FaultsError, read_table};
-use kvraft_text::unix_millis;
 use kvraft_types::NodeId;
 
 /// Current table of each node. The sidecar's own node always has one.
@@ -47,12 +47,12 @@ impl Faults {
 
     /// Returns the time that injected faults add to each sync.
     pub fn disk_delay_millis(&self) -> u64 {
-        self.tables.borrow()[&self.node].disk_faults(unix_millis()).delay_millis
+        self.tables.borrow()[&self.node].disk_faults(steady_millis()).delay_millis
     }
 
     /// Returns the number of the node's active faults, and the version of its table.
     pub fn summary(&self) -> (u32, u64) {
         let own = &self.tables.borrow()[&self.node];
-        (own.active_count(unix_millis()) as u32, own.version)
+        (own.active_count(steady_millis()) as u32, own.version)
     }
 }

@@ -1,6 +1,6 @@
 //! Schedule of the checks of a member's files: etcd's data, and the sidecar's socket and log.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -9,7 +9,7 @@ use std::{fs, io, thread};
 use crate::data_watch::{CHECK_INTERVAL, DataWatch};
 use crate::log;
 use crate::status::Member;
-use kvraft_config::LogFormat;
+use kvraft_config::{LogFormat, NodeConfig};
 use kvraft_node::LogFile;
 use kvraft_rpc::KeptSocket;
 use kvraft_storage::file_disk::watch::set_aside;
@@ -28,9 +28,11 @@ pub struct FileUpkeep {
 
 impl FileUpkeep {
     /// Starts the thread that watches the data of the process `etcd`.
-    pub fn start(directory: &Path, etcd: u32, log: LogFile) -> io::Result<FileUpkeep> {
-        let data = Arc::new(Mutex::new(DataWatch::new(directory, etcd)?));
-        let upkeep = FileUpkeep { data, directory: directory.to_owned(), log };
+    pub fn start(config: &NodeConfig, etcd: u32, log: LogFile) -> io::Result<FileUpkeep> {
+        let mut data = DataWatch::new(&config.directory, etcd)?;
+        data.outer_rescue = config.outer_rescue_directory();
+        let data = Arc::new(Mutex::new(data));
+        let upkeep = FileUpkeep { data, directory: config.directory.clone(), log };
         let shared = upkeep.clone();
         thread::spawn(move || {
             loop {

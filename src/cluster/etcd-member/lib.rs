@@ -65,6 +65,7 @@ use seccomp::SyncFilter;
 #[expect(unsafe_code, reason = "forks")]
 pub unsafe fn run(config: NodeConfig) -> Result<Infallible> {
     data_watch::check_start(&config.directory)?;
+    kvraft_config::steady_clock::follow(&config.directory.join("../.."));
     // etcd has no native API, so the proxy gets that port.
     let address = tcp(&config.client)?;
     let listeners = Listeners {
@@ -109,7 +110,7 @@ async fn sidecar(
 ) -> Result<Infallible> {
     let (node, format) = (config.node, config.log_format);
     let file = LogFile::open(&config.directory.join("node.log"), format)?;
-    let files = FileUpkeep::start(&config.directory, pid, file.clone())?;
+    let files = FileUpkeep::start(&config, pid, file.clone())?;
     let at_exit = files.clone();
     thread::spawn(move || {
         // The supervisor reports the end of standard error as the reason for an exit.

@@ -26,11 +26,11 @@ use kvraft_chaos::link::delay::Delay;
 use kvraft_chaos::{DirectedLink, FaultTable, link_faults};
 use kvraft_config::Address;
 use kvraft_config::etcd::PEER_SOCKET;
+use kvraft_config::steady_clock::steady_millis;
 use kvraft_control::LinkTraffic;
 use kvraft_net::carry::{PIECES_PER_SECOND, carry};
 use kvraft_net::local_users::{Ends, LocalUsers, OtherUser};
 use kvraft_rpc::{Stream, connect};
-use kvraft_text::unix_millis;
 use kvraft_types::{NodeId, Random};
 
 /// Each connection takes two of the usual 1,024 file descriptors.
@@ -197,7 +197,7 @@ impl Link {
     async fn wait_for_faults(&self, arrived: Instant, bytes: usize) -> usize {
         let ((from, to), mut tables) = (self.ends, self.tables.clone());
         loop {
-            let (now, millis) = (Instant::now(), unix_millis());
+            let (now, millis) = (Instant::now(), steady_millis());
             let state = |it: &FaultTable| (link_faults(it, to, millis), it.next_change(millis));
             let (faults, next) =
                 tables.borrow_and_update().get(&from).map(state).unwrap_or_default();

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use crate::faults::Tables;
 use crate::seccomp::{PendingSync, SyncFilter};
-use kvraft_text::unix_millis;
+use kvraft_config::steady_clock::steady_millis;
 use kvraft_types::NodeId;
 
 /// Interval at which delayed syncs are checked, so that they also end with their fault.
@@ -16,7 +16,7 @@ pub fn serve(filter: &SyncFilter, node: NodeId, tables: &Tables) {
     let mut delayed = BTreeMap::<u32, (PendingSync, Instant)>::new();
     loop {
         let call = filter.next((!delayed.is_empty()).then_some(TICK));
-        let (disk, now) = (tables.borrow()[&node].disk_faults(unix_millis()), Instant::now());
+        let (disk, now) = (tables.borrow()[&node].disk_faults(steady_millis()), Instant::now());
         let (delay, jitter) = (disk.delay_millis, disk.jitter_millis);
         if let Some(call) = call {
             let millis = rand::random_range(delay.saturating_sub(jitter)..=delay + jitter);

@@ -8,9 +8,11 @@ use std::time::Duration;
 
 use super::error::{RecoveryError, Runbook};
 use super::member::add_node;
+use super::restore::raise_survivor;
 use super::{Activity, ClusterHandle, HandleError, Kind, Notice};
 use kvraft_control::SupervisorClient;
 use kvraft_health::HealthReport;
+use kvraft_hosts::revision_jump::RevisionJump;
 use kvraft_supervisor::launch::{self, LaunchError, StartOptions};
 use kvraft_supervisor::recover::etcd::ForcedRecovery;
 use kvraft_supervisor::recover::{
@@ -22,8 +24,7 @@ pub struct RecoveryRequest {
     pub survivors: BTreeSet<NodeId>,
     /// True to make every survivor a voter.
     pub keeps_voters: bool,
-    /// Amount to add to the revision.
-    pub bump: u64,
+    pub jump: RevisionJump,
 }
 
 /// The facts by which an operator decides on a recovery.
@@ -31,8 +32,6 @@ pub struct Proposal {
     pub plan: RecoveryPlan,
     pub comparison: Comparison,
     pub kept: Kept,
-    /// True if the recovery could also bump the revision.
-    pub can_bump: bool,
     /// True if the log of a node that the recovery gives up can be saved as a backup.
     pub can_back_up_logs: bool,
 }
@@ -48,7 +47,7 @@ pub enum Kept {
 impl Proposal {
     /// Describes a recovery that appends a new configuration to the survivor's log.
     pub fn of_whole_log(plan: RecoveryPlan, comparison: Comparison) -> Proposal {
-        Proposal { plan, comparison, kept: Kept::WholeLog, can_bump: true, can_back_up_logs: true }
+        Proposal { plan, comparison, kept: Kept::WholeLog, can_back_up_logs: true }
     }
 }
 
@@ -67,7 +66,7 @@ pub struct RecoveryChange<'a> {
 
 enum Method {
     Append(Box<Recovery>),
-    Force(Box<ForcedRecovery>),
+    Force(Box<ForcedRecovery>, RevisionJump),
 }
 
 /// Start of the survivor, and addition of a new node for each other voter.
@@ -91,11 +90,11 @@ pub(crate) fn plan<'a>(
     request: &RecoveryRequest,
 ) -> Result<PlannedRecovery<'a>, HandleError> {
     let directory = cluster.existing_directory()?;
-    let RecoveryRequest { survivors, keeps_voters, bump } = request;
+    let RecoveryRequest { survivors, keeps_voters, jump } = request;
     if !matches!(cluster.kind, Kind::LocalEtcd) {
         let planned = recover::plan_and_compare(&directory, survivors, *keeps_voters);
         let (recovery, comparison) = planned.map_err(|error| failed(cluster, error))?;
-        let recovery = recover::with_bump(recovery, *bump);
+        let recovery = recover::with_jump(recovery, *jump);
         let proposal = Proposal::of_whole_log(recovery.plan.clone(), comparison);
         let change = RecoveryChange { cluster, method: Method::Append(Box::new(recovery)) };
         return Ok(PlannedRecovery { proposal, change, refill: None });
@@ -103,16 +102,13 @@ pub(crate) fn plan<'a>(
     if *keeps_voters {
         return Err(RecoveryError::CannotKeepVoters.into());
     }
-    if *bump > 0 {
-        return Err(RecoveryError::CannotBump.into());
-    }
     let planned = recover::etcd::plan(&directory, survivors);
     let (recovery, comparison) = planned.map_err(|error| failed(cluster, error))?;
     let plan = recovery.plan.clone();
     let refill = Refill { cluster, survivor: plan.chosen, nodes: plan.voters_before.len() - 1 };
     let kept = Kept::CommittedEntries;
-    let proposal = Proposal { plan, comparison, kept, can_bump: false, can_back_up_logs: false };
-    let change = RecoveryChange { cluster, method: Method::Force(Box::new(recovery)) };
+    let proposal = Proposal { plan, comparison, kept, can_back_up_logs: false };
+    let change = RecoveryChange { cluster, method: Method::Force(Box::new(recovery), *jump) };
     Ok(PlannedRecovery { proposal, change, refill: Some(refill) })
 }
 
@@ -131,14 +127,18 @@ impl RecoveryChange<'_> {
     pub fn prepare(&self) -> Result<(), HandleError> {
         match self.method {
             Method::Append(_) => Ok(()),
-            Method::Force(_) => self.cluster.login().map(drop),
+            Method::Force(..) => self.cluster.login().map(drop),
         }
     }
 
-    pub fn carry_out(self) -> Result<RecoveryResult, HandleError> {
+    pub async fn carry_out(self) -> Result<RecoveryResult, HandleError> {
         let done = match self.method {
             Method::Append(recovery) => recovery.carry_out(),
-            Method::Force(recovery) => recovery.carry_out(),
+            Method::Force(recovery, RevisionJump::None) => recovery.carry_out(None),
+            Method::Force(recovery, jump) => {
+                let raised = raise_survivor(self.cluster, &recovery, jump).await?;
+                recovery.carry_out(Some(&raised.data))
+            }
         };
         done.map_err(|error| failed(self.cluster, error))
     }

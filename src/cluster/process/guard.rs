@@ -14,20 +14,21 @@ use std::time::Duration;
 use crate::program::own_program;
 use crate::spawn::detached;
 use crate::{Identity, Process, Signal};
-use kvraft_text::unix_millis;
+use kvraft_config::steady_clock::{self, steady_millis};
 
 pub const LOG_TARGET: &str = "kvraft::supervisor::guard";
 
-/// Maximum sleep of a guard, so that it notices a change of the system clock in time.
+/// Maximum sleep of a guard, so that it notices a suspension of the machine in time.
 const MAX_SLEEP: Duration = Duration::from_secs(1);
 
 /// Period in which a slowed node runs once and is suspended once.
 const THROTTLE_PERIOD: Duration = Duration::from_millis(100);
 
-/// Main function of a guard. Waits until `until_millis` (Unix time) and resumes the process. With a
-/// `share` from 0 to 1, it lets the process run only for that share of the time until then.
+/// Main function of a guard. Waits until `until_millis` (steady time) and resumes the process. With
+/// a `share` from 0 to 1, it lets the process run only for that share of the time until then.
 pub fn guard(identity: &str, until_millis: Option<u64>, share: Option<f64>) -> io::Result<()> {
     let identity: Identity = serde_json::from_str(identity).map_err(io::Error::other)?;
+    steady_clock::follow(Path::new("."));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
         let Some(process) = Process::of_identity(&identity)? else { return Ok(()) };
@@ -36,7 +37,7 @@ pub fn guard(identity: &str, until_millis: Option<u64>, share: Option<f64>) -> i
             None => (MAX_SLEEP, None),
         };
         loop {
-            let left = until_millis.map_or(u64::MAX, |until| until.saturating_sub(unix_millis()));
+            let left = until_millis.map_or(u64::MAX, |until| until.saturating_sub(steady_millis()));
             if left == 0 {
                 return process.send(Signal::Continue);
             }
@@ -64,7 +65,7 @@ async fn exits_within(process: &Process, time: Duration) -> io::Result<bool> {
     }
 }
 
-/// Starts a [`guard`] for `process`, which writes its errors into `directory`.
+/// Starts a [`guard`] for `process`, in the cluster's `directory`.
 pub fn start(
     process: &Identity,
     until_millis: Option<u64>,
@@ -73,7 +74,7 @@ pub fn start(
 ) -> io::Result<Process> {
     let mut command = own_program();
     let identity = serde_json::to_string(process).map_err(io::Error::other)?;
-    command.args(["--guard", &identity]);
+    command.args(["--guard", &identity]).current_dir(directory);
     if let Some(until) = until_millis {
         command.args(["--until", &until.to_string()]);
     }

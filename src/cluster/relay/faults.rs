@@ -15,11 +15,11 @@ use kvraft_chaos::client::{
     CallSelector, ClientFault, ClientFaultKind, ClientFaultSpec, Direction, is_on, next_change,
     selected_calls,
 };
+use kvraft_config::steady_clock::steady_millis;
 use kvraft_process::Notifier;
-use kvraft_text::unix_millis;
 use kvraft_types::NodeId;
 
-/// Maximum time until a change of the calendar clock is noticed.
+/// Maximum time until a suspension of the machine is noticed.
 const MAX_SLEEP_MILLIS: u64 = 1000;
 
 #[derive(Default)]
@@ -169,7 +169,7 @@ impl ActiveFault {
     fn is_over(&self) -> bool {
         self.is_removed()
             || self.has_failed.get()
-            || self.fault.until_millis.is_some_and(|until| until <= unix_millis())
+            || self.fault.until_millis.is_some_and(|until| until <= steady_millis())
     }
 
     pub async fn until_off(&self) {
@@ -185,12 +185,12 @@ impl ActiveFault {
         (fault.fired, fault.note) = (self.fired.get(), self.note.borrow().clone());
         let is_spent = fault.spec.count.is_some_and(|count| fault.fired >= count);
         fault.ended_millis =
-            (self.busy.get() == 0 && (is_spent || self.is_over())).then(unix_millis);
+            (self.busy.get() == 0 && (is_spent || self.is_over())).then(steady_millis);
         fault
     }
 
     fn update_phase(&self, connections: &Notifier) {
-        let is_on = !self.is_over() && is_on(&self.fault, unix_millis());
+        let is_on = !self.is_over() && is_on(&self.fault, steady_millis());
         if self.is_on.replace(is_on) != is_on {
             // The kernel refuses connections without telling the relay.
             if is_on && self.kind() == ClientFaultKind::Refuse {
@@ -203,7 +203,7 @@ impl ActiveFault {
 
     async fn run_timer(self: Rc<Self>, connections: Notifier) {
         loop {
-            let (now, is_over) = (unix_millis(), self.is_over());
+            let (now, is_over) = (steady_millis(), self.is_over());
             self.update_phase(&connections);
             let Some(next) = next_change(&self.fault, now).filter(|_| !is_over) else { return };
             let left = Duration::from_millis(next.saturating_sub(now).min(MAX_SLEEP_MILLIS));

@@ -18,9 +18,9 @@ use crate::upstream::{POLL_INTERVAL, Target};
 use kvraft_chaos::FaultId;
 use kvraft_chaos::client::ClientFaultKind;
 use kvraft_config::ClusterDirectory;
+use kvraft_config::steady_clock::steady_millis;
 use kvraft_process::Notifier;
 use kvraft_schema::pb::etcdserverpb as pb;
-use kvraft_text::unix_millis;
 
 /// Maximum number of leases that the relay remembers for one client.
 const MAX_LEASES: usize = 10_000;
@@ -48,7 +48,7 @@ impl Leases {
 
     pub fn renewed(&self, lease: i64, ttl: i64, target: &Target, token: Option<HeaderValue>) {
         let Ok(ttl @ 1..) = u64::try_from(ttl) else { return };
-        let (mut known, now) = (self.known.borrow_mut(), unix_millis());
+        let (mut known, now) = (self.known.borrow_mut(), steady_millis());
         known.insert(lease, now.saturating_add(ttl.saturating_mul(1000)));
         if known.len() > MAX_LEASES {
             known.retain(|_, until| *until > now);
@@ -72,7 +72,7 @@ impl Leases {
     }
 
     fn alive(&self) -> BTreeSet<i64> {
-        let now = unix_millis();
+        let now = steady_millis();
         self.known.borrow().iter().filter(|it| *it.1 > now).map(|it| *it.0).collect()
     }
 

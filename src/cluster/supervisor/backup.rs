@@ -24,6 +24,7 @@ pub mod from_log;
 
 use std::fs::{self, File};
 use std::io::{self, Read};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use serde::Serialize;
@@ -31,13 +32,13 @@ use serde::Serialize;
 use super::core_choice::hard_state_format;
 use super::directory_lock::lock;
 use super::engine::EngineSettings;
-use super::launch::removal;
+use super::launch::{FORMER_PATHS_FILE, removal};
 use super::offline_log::{self, OfflineError};
 use super::state::{Mode, StateError, StateFile};
 use kvraft_config::etcd::settings_file;
 use kvraft_config::{
     ClusterConfig, ClusterDirectory, ConfigError, Home, HostPort, LayoutError, Members,
-    NodeDirectory, create_file, json_file, new_cluster_id,
+    NodeDirectory, create_file, in_use, json_file, new_cluster_id,
 };
 use kvraft_consensus::SnapshotMetadata;
 use kvraft_grpc::snapshot::{self, UnwrapError};
@@ -149,6 +150,18 @@ impl SnapshotVerifier {
             Some(decoder) => decoder.finish().map_err(|damage| damage.to_string()),
             None => Err(format!("it is cut off after {} bytes", self.head.len())),
         }
+    }
+}
+
+/// Returns the id that the backups of the cluster in `directory` carry. A fork or a copy has the id
+/// of its original, whose backups it must never delete. So a directory that came from another place
+/// adds its own inode and time of creation.
+pub fn identity_in_backups(cluster: ClusterId, directory: &Path) -> ClusterId {
+    match fs::metadata(directory) {
+        Ok(found) if directory.join(FORMER_PATHS_FILE).exists() => {
+            ClusterId(cluster.0 ^ found.ino() ^ in_use::creation_nanos(&found))
+        }
+        _ => cluster,
     }
 }
 

@@ -42,7 +42,7 @@ use super::consent::Consent;
 use super::engine::Unsupported;
 use super::events::{ClientFaultEnd, ClusterEvent, FaultEnd};
 use super::fault_distribution::FaultDistributor;
-use super::fault_ledger::{Test, pauses};
+use super::fault_ledger::{Test, all_on_calendar, on_calendar, pauses};
 use super::leadership::Leadership;
 use super::named_clients::NamedClients;
 use super::nodes::Nodes;
@@ -56,9 +56,9 @@ use kvraft_chaos::{
     ClusterProgress, Effects, Fault, FaultId, Healed, Injection, InvalidFault, for_members,
     without_node,
 };
+use kvraft_config::steady_clock::steady_millis;
 use kvraft_control::named_clients::{ClientInjectionResult, check_known};
 use kvraft_control::{Action, EndedFault, HealResult, InjectionResult, Role, State};
-use kvraft_text::unix_millis;
 use kvraft_types::NodeId;
 
 /// Maximum number of active faults.
@@ -67,7 +67,7 @@ const MAX_FAULTS: usize = 256;
 /// Number of ended faults that are kept for the console.
 const MAX_ENDED: usize = 64;
 
-/// Maximum time until a change of the calendar clock is noticed.
+/// Maximum time until a suspension of the machine is noticed.
 const MAX_SLEEP: Duration = Duration::from_secs(1);
 
 /// Maximum wait, before healing, for a fault that is still being applied.
@@ -97,7 +97,7 @@ impl Faults {
     ) -> Result<InjectionResult, Refusal> {
         self.distributor.check_remote_faults(Some(&injection.wish)).await?;
         let (view, model) = (self.leadership.view(), self.cluster.config().fault_model());
-        let fault = injection.start(self.next_id()?, &view, model, unix_millis())?;
+        let fault = injection.start(self.next_id()?, &view, model, steady_millis())?;
         let warning = self.prepare(&fault, yes)?;
         self.enforce(fault, warning).await
     }
@@ -116,7 +116,7 @@ impl Faults {
         let mut view = self.leadership.view();
         view.standing.commit_index = commit_index;
         let id = self.next_id()?;
-        let started = client::start(injection, id, &view, model, unix_millis());
+        let started = client::start(injection, id, &view, model, steady_millis());
         let (fault, client_faults) = started.map_err(InvalidFault::Argument)?;
         let warning = fault.as_ref().map_or(Ok(None), |fault| self.prepare(fault, yes))?;
         self.cluster.state_mut().chaos.last = id;
@@ -130,7 +130,14 @@ impl Faults {
             let _ = self.heal(&[id]).await;
             return Err(why);
         }
-        Ok(ClientInjectionResult { id, client_faults, fault, warning, unheard })
+        let client_faults = all_on_calendar(client_faults);
+        Ok(ClientInjectionResult {
+            id,
+            client_faults,
+            fault: fault.map(on_calendar),
+            warning,
+            unheard,
+        })
     }
 
     fn next_id(&self) -> Result<FaultId, Refusal> {
@@ -166,7 +173,7 @@ impl Faults {
             }
         }
         self.cluster.save().await;
-        Ok(InjectionResult { fault, warning, unheard })
+        Ok(InjectionResult { fault: on_calendar(fault), warning, unheard })
     }
 
     /// Asks the nodes for the cluster's progress. Their last reports may be 250 ms old.
@@ -268,7 +275,7 @@ impl Faults {
     fn revise(&self, end: FaultEnd, revise: impl Fn(&Fault) -> Option<Fault>) -> Vec<Fault> {
         let ended = self.remove(|fault| revise(fault).map(|revised| *fault = revised).is_none());
         for fault in &ended {
-            let healed = fault.healed(unix_millis(), self.leadership.progress());
+            let healed = fault.healed(steady_millis(), self.leadership.progress());
             let event = ClusterEvent::FaultEnded { fault, summary: &healed, end };
             self.cluster.record_event(None, event);
             self.record_ended_fault(EndedFault { healed, why: Some(end.reason()) });
@@ -288,7 +295,7 @@ impl Faults {
 
     /// Ends the faults whose time has passed, and releases the nodes that run in spite of a fault.
     fn end_finished_faults(&self) {
-        let now = unix_millis();
+        let now = steady_millis();
         let is_over = |fault: &Fault| fault.is_over(now) && !self.is_pending(fault);
         let mut expired = Vec::new();
         if self.cluster.state().chaos.faults.iter().any(is_over) {
@@ -350,7 +357,7 @@ impl Faults {
         if begins() {
             return Err(Refusal::FaultPending);
         }
-        let now = unix_millis();
+        let now = steady_millis();
         let ended: Vec<Fault> = {
             let StateFile { chaos, clients, .. } = &mut *self.cluster.state_mut();
             let there = |id: &FaultId| {
@@ -404,7 +411,7 @@ impl Faults {
         self.effects.take_over();
         loop {
             updates.borrow_and_update();
-            let now = unix_millis();
+            let now = steady_millis();
             self.end_finished_faults();
             // A supervisor for other machines may not know all of their nodes.
             if self.cluster.remote.is_none() && members != self.nodes.ids() {

@@ -21,6 +21,8 @@ pub enum SupervisorError {
     #[error("there is no cluster in {}: create one with `kvctl cluster up`", directory.display())]
     NoCluster { directory: PathBuf },
     #[error(transparent)]
+    Copied(#[from] kvraft_config::in_use::CopiedInUse),
+    #[error(transparent)]
     Layout(#[from] LayoutError),
     #[error(transparent)]
     Config(#[from] ConfigError),

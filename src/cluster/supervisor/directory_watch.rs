@@ -5,7 +5,8 @@
 //! It keeps a copy of each file of settings, which follows the user's edits. The nodes look after
 //! their own data.
 //!
-//! If the whole directory is deleted, emptied or moved, the cluster goes down.
+//! If the whole directory is deleted, emptied or moved, the cluster goes down, and is
+//! [rescued](crate::rescue).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -17,6 +18,7 @@ use crate::cluster::Cluster;
 use crate::events::ClusterEvent;
 use crate::launch::FORMER_PATHS_FILE;
 use crate::tls::ClusterTls;
+use crate::{progress, rescue};
 use kvraft_config::create_file;
 use kvraft_config::etcd::settings_file;
 use kvraft_evidence::keys::public_keys_file;
@@ -74,6 +76,10 @@ impl DirectoryWatch {
                 return;
             }
             self.copy_settings();
+            if self.cluster.engine.repairs_lost_end() {
+                let nodes: Vec<_> = self.cluster.state().live().map(|(id, _)| id).collect();
+                nodes.into_iter().for_each(|id| progress::record(&self.cluster, id));
+            }
             // A file must be gone twice in a row. Otherwise an editor may be about to replace it,
             // or `rm -r` may be at work, which fails if files come back.
             let losses = self.losses();
@@ -91,6 +97,8 @@ impl DirectoryWatch {
                 self.restore(loss).await;
             }
             self.cluster.wait_until_saved().await;
+        } else if let Err(error) = rescue::complete(&self.cluster, &self.settings) {
+            tracing::error!(target: LOG_TARGET, %error, "cannot complete the rescued cluster");
         }
     }
 

@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use kvraft_chaos::client::ClientFault;
 use kvraft_chaos::{Effects, Fault, FaultId, FaultTable};
+use kvraft_config::steady_clock::{steady_millis, to_calendar};
 use kvraft_control::relay::{Ports, Recording};
 use kvraft_process::Identity;
-use kvraft_text::unix_millis;
 use kvraft_types::NodeId;
 
 /// Faults in the state file.
@@ -51,15 +51,31 @@ pub(super) fn pauses(effects: &Effects) -> bool {
     effects.pauses
 }
 
+/// Returns `fault` with the times that other programs expect.
+pub(super) fn on_calendar(fault: Fault) -> Fault {
+    let since_millis = to_calendar(fault.since_millis);
+    let until_millis = fault.until_millis.map(|until| until - fault.since_millis + since_millis);
+    Fault { since_millis, until_millis, ..fault }
+}
+
+/// Same as [`on_calendar`], for the faults of clients.
+pub(super) fn all_on_calendar(mut faults: Vec<ClientFault>) -> Vec<ClientFault> {
+    for fault in &mut faults {
+        let ends = fault.until_millis.iter_mut().chain(&mut fault.ended_millis);
+        ends.chain([&mut fault.since_millis]).for_each(|time| *time = to_calendar(*time));
+    }
+    faults
+}
+
 impl ChaosState {
     pub fn active(&self) -> impl Iterator<Item = &Fault> {
-        let now = unix_millis();
+        let now = steady_millis();
         self.faults.iter().filter(move |fault| !fault.is_over(now))
     }
 
     /// Returns the active faults as operators may see them.
     pub fn shown(&self) -> Vec<Fault> {
-        self.active().map(Fault::shown).collect()
+        self.active().map(|fault| on_calendar(fault.shown())).collect()
     }
 
     /// Returns the active faults of `id` itself that pass `test`.
@@ -139,7 +155,7 @@ impl ChaosState {
 
     /// Takes over a newer `ledger`, whose clock shows `now_millis`.
     pub(super) fn adopt_ledger(&mut self, mut ledger: ChaosState, now_millis: u64) {
-        let ahead_millis = unix_millis().wrapping_sub(now_millis) as i64;
+        let ahead_millis = steady_millis().wrapping_sub(now_millis) as i64;
         ledger.faults.retain(|fault| !fault.is_over(now_millis));
         for fault in &mut ledger.faults {
             let times = [&mut fault.since_millis].into_iter().chain(&mut fault.until_millis);

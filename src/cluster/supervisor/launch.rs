@@ -20,6 +20,7 @@ use tokio::time::{Instant, timeout_at};
 use super::engine::node_processes;
 use super::leak_check;
 use super::state::{Mode, StateError, StateFile};
+use kvraft_config::in_use::{self, CopiedInUse};
 use kvraft_config::{Address, ClusterDirectory, ConfigError, LayoutError};
 use kvraft_control::{ControlError, SupervisorClient};
 use kvraft_process::spawn::{
@@ -48,7 +49,7 @@ pub use leftovers::prepare_directory;
 pub use own_endpoints::has_endpoint;
 pub(crate) use ports::chosen_addresses;
 pub use ports::{PortList, Ports, check_ports};
-pub(crate) use relocation::FORMER_PATHS_FILE;
+pub(crate) use relocation::{FORMER_PATHS_FILE, update_paths};
 pub use take_down::{
     ShutdownReport, down, kill_paused_supervisor, purge, remove, wait_until_clean,
 };
@@ -79,6 +80,8 @@ pub enum LaunchError {
         original.display()
     )]
     CopyOverTcp { original: PathBuf },
+    #[error(transparent)]
+    Copied(#[from] CopiedInUse),
     /// The files are intact, but this program cannot read them.
     #[error(
         "a newer kvraft{build} wrote {} (format version {version}), but this is kvraft {}: use the \
@@ -259,6 +262,9 @@ pub async fn start(
     disk_reserve::maintain(directory);
     version_check::check(directory)?;
     relocation::update_paths(directory)?;
+    if !has_nodes(directory)? {
+        in_use::check(directory.path())?;
+    }
     ports::apply(directory)?;
     let name = name_of(directory);
     let log = directory.supervisor_log();

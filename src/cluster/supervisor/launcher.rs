@@ -35,6 +35,8 @@ use super::node_actions::{LOG_TARGET as ACTION_LOG_TARGET, remove_sockets};
 use super::nodes::{Nodes, Start};
 use super::offline_log::is_unreadable;
 use super::process_faults::ProcessFaults;
+use super::progress::{self, StartError};
+use super::rescue;
 use super::tls::ClusterTls;
 use kvraft_config::requests::RequestSettings;
 use kvraft_config::{
@@ -98,6 +100,13 @@ impl Launcher {
         if !self.nodes.is_current_start(id, start) {
             return;
         }
+        if let Err(error) = progress::prepare_start(&self.cluster, id) {
+            let is_permanent = matches!(error, StartError::WentBack);
+            let why = error.to_string();
+            self.nodes.transition(id, |node, now| node.spawn_failed(now, &why, is_permanent));
+            return;
+        }
+        rescue::prepare(&self.cluster, id);
         let node_directory = self.cluster.directory.node(id);
         let stderr_offset =
             open_stderr_file(&node_directory.stderr()).and_then(|file| Ok(file.metadata()?.len()));
@@ -272,6 +281,7 @@ impl Launcher {
             node.process = None;
             node.report = None;
         }
+        progress::record_exit(&self.cluster, id);
         // The ports of an adopted node could not be reserved while it listened.
         self.cluster.claim_ports();
         self.cluster.state_mut().chaos.consume_one_shot_faults(id);

@@ -15,6 +15,7 @@ use tokio::time::timeout;
 
 use crate::cluster::Cluster;
 use crate::events::{ClientFaultEnd, ClusterEvent};
+use crate::fault_ledger::all_on_calendar;
 use crate::nodes::Nodes;
 use crate::refusal::Refusal;
 use crate::relay_process;
@@ -22,10 +23,10 @@ use crate::state::PortAllocator;
 use crate::tls::ClusterTls;
 use kvraft_chaos::FaultId;
 use kvraft_chaos::client::{ClientFault, check_client_name};
+use kvraft_config::steady_clock::steady_millis;
 use kvraft_control::State;
 use kvraft_control::named_clients::ClientsStatus;
 use kvraft_control::relay::{API_SERVER, ClientTraffic, Ports, RelayConfig};
-use kvraft_text::unix_millis;
 
 const LOG_TARGET: &str = "kvraft::supervisor::clients";
 
@@ -110,7 +111,8 @@ impl NamedClients {
 
     pub async fn status(&self) -> Result<ClientsStatus, Refusal> {
         let clients = self.sync().await?;
-        Ok(ClientsStatus { clients, client_faults: self.cluster.state().clients.faults.clone() })
+        let client_faults = all_on_calendar(self.cluster.state().clients.faults.clone());
+        Ok(ClientsStatus { clients, client_faults })
     }
 
     /// Keeps the relay running and up to date. Runs forever.
@@ -220,7 +222,7 @@ impl NamedClients {
         let mut ids = Vec::new();
         for fault in &mut self.cluster.state_mut().clients.faults {
             if fault.ended_millis.is_none() && is_meant(&fault.id) {
-                fault.ended_millis = Some(unix_millis());
+                fault.ended_millis = Some(steady_millis());
                 ids.push(fault.id);
             }
         }

@@ -17,6 +17,7 @@ use super::hard_state_format::HardStateFormat;
 use kvraft_config::Durability;
 use kvraft_consensus::{Configuration, Entry, Payload, SnapshotMetadata, TermAndVote};
 use kvraft_hosts::offline::{OfflineLog, RewriteError};
+use kvraft_hosts::revision_jump::RevisionJump;
 use kvraft_kv::StateMachine;
 use kvraft_storage::{
     Completion, Disk, DiskError, FileDisk, Identity, LogError, LogOptions, Operation, OperationId,
@@ -216,9 +217,9 @@ pub(crate) fn recovered_state(
     directory: &Path,
     identity: Identity,
     mark: &SnapshotMetadata,
-    bump: u64,
+    jump: RevisionJump,
 ) -> Result<StateMachine, OfflineError> {
-    within(directory, || open(directory, identity)?.recovered_state(mark, bump))
+    within(directory, || open(directory, identity)?.recovered_state(mark, jump))
 }
 
 /// Returns the state after all entries of the log in `directory`.
@@ -232,15 +233,15 @@ pub(crate) fn recover_in_place(
     identity: Identity,
     format: HardStateFormat,
     mark: SnapshotMetadata,
-    bump: u64,
+    jump: RevisionJump,
 ) -> Result<LogIndex, OfflineError> {
-    if bump == 0 {
+    if jump == RevisionJump::None {
         return append_configuration(directory, identity, format, mark.configuration, mark.term);
     }
     // No entry can change the revision like that, so a snapshot replaces the log.
     within(directory, || {
         let mut log = open(directory, identity)?;
-        let mut parts = log.recovered_state(&mark, bump)?.snapshot();
+        let mut parts = log.recovered_state(&mark, jump)?.snapshot();
         let hard_state = format.encode(mark.term).map_err(RewriteError::Failed)?;
         log.install(&mark, hard_state, &mut || Ok(parts.next())).map(|()| mark.index)
     })

@@ -31,6 +31,9 @@
 //! 2. Nodes that were believed lost start again.
 //! 3. They form the old majority, beside the new one.
 //!
+//! Unless the operator keeps the revisions, a snapshot with a [higher one](RevisionJump) takes the
+//! place of the entry and of the log before it.
+//!
 //! # Limits
 //!
 //! A node that was believed lost must never be started again with its old data. The supervisor
@@ -53,10 +56,12 @@ use super::engine::node_processes;
 use super::events::{ClusterEvent, EventLog};
 use super::offline_log::{self, LogSummary, OfflineError};
 use super::state::{Mode, Retirement, StateError, StateFile};
+use super::{launch, progress};
 use kvraft_config::{
-    ClusterConfig, ClusterDirectory, ConfigError, LayoutError, LockedFile, ignore_not_found,
+    ClusterConfig, ClusterDirectory, ConfigError, LayoutError, LockedFile, ignore_not_found, in_use,
 };
 use kvraft_consensus::{Configuration, FaultModel, SnapshotMetadata};
+use kvraft_hosts::revision_jump::RevisionJump;
 use kvraft_process::ProcessList;
 use kvraft_storage::Identity;
 use kvraft_text::unix_millis;
@@ -143,7 +148,7 @@ pub struct Recovery {
     config: ClusterConfig,
     state: StateFile,
     configuration: Configuration,
-    bump: u64,
+    jump: RevisionJump,
     _lock: LockedFile,
 }
 
@@ -176,10 +181,15 @@ pub fn plan_and_compare(
     let named = logs.iter().filter(|log| from.contains(&log.node));
     let named: Vec<_> = named.map(|log| (log.node, log.summary.clone())).collect();
     let model = config.fault_model();
-    let (mut plan, configuration) = derive_plan(&named, &addresses(&state), (keep, false), model)?;
-    let comparison = comparison::compare(&mut plan, &logs, model);
+    let is_outdated = is_outdated(directory, &state, from);
+    let nodes = addresses(&state);
+    let (mut plan, configuration) = derive_plan(&named, &nodes, (keep, is_outdated), model)?;
+    let mut comparison = comparison::compare(&mut plan, &logs, model);
+    plan.acknowledged_may_be_lost |= is_outdated;
+    comparison.has_quorum &= !is_outdated;
     let directory = directory.clone();
-    let recovery = Recovery { plan, directory, config, state, configuration, bump: 0, _lock: lock };
+    let jump = RevisionJump::None;
+    let recovery = Recovery { plan, directory, config, state, configuration, jump, _lock: lock };
     Ok((recovery, comparison))
 }
 
@@ -189,6 +199,7 @@ fn lock_stopped(
     config: &ClusterConfig,
     from: &BTreeSet<NodeId>,
 ) -> Result<(LockedFile, StateFile), RecoverError> {
+    launch::update_paths(directory).map_err(|error| RecoverError::Refused(error.to_string()))?;
     let lock = lock(directory).map_err(|error| match error {
         SupervisorError::AlreadyRunning { .. } => RecoverError::Running,
         other => RecoverError::Daemon(other),
@@ -207,9 +218,16 @@ fn lock_stopped(
     Ok((lock, state))
 }
 
-/// Makes the revision of the recovered cluster jump by `bump`.
-pub fn with_bump(recovery: Recovery, bump: u64) -> Recovery {
-    Recovery { bump, ..recovery }
+/// Makes the revision of the recovered cluster jump.
+pub fn with_jump(recovery: Recovery, jump: RevisionJump) -> Recovery {
+    Recovery { jump, ..recovery }
+}
+
+/// True if a survivor may have forgotten votes and writes. A majority of survivors then proves
+/// nothing, and only a recovery can start them.
+fn is_outdated(directory: &ClusterDirectory, state: &StateFile, from: &BTreeSet<NodeId>) -> bool {
+    in_use::check(directory.path()).is_err()
+        || from.iter().any(|id| progress::missed_end(state, directory, *id).is_some())
 }
 
 fn io_error(what: &'static str, path: &Path, source: io::Error) -> RecoverError {
@@ -351,12 +369,12 @@ impl Recovery {
         let log = self.directory.node(self.plan.chosen).log_directory();
         let backup = back_up(&self.directory, &log)?;
         retire(&self.directory, &mut self.state, &self.plan.retired)?;
-        // This must be the last step: see the module's documentation.
+        // This must follow the retirement: see the module's documentation.
         let identity = Identity { cluster: self.config.id, node: self.plan.chosen };
         let RecoveryPlan { index, term, .. } = self.plan;
         let mark = SnapshotMetadata { index, term, configuration: self.configuration };
-        offline_log::recover_in_place(&log, identity, hard_state_format(), mark, self.bump)?;
-        record_event(&self.directory, &self.plan);
+        offline_log::recover_in_place(&log, identity, hard_state_format(), mark, self.jump)?;
+        finish(&self.directory, &mut self.state, &self.plan)?;
         Ok(RecoveryResult { backup, index })
     }
 }
@@ -420,11 +438,20 @@ fn retire(
     Ok(state.write(&directory.supervisor_json())?)
 }
 
-fn record_event(directory: &ClusterDirectory, plan: &RecoveryPlan) {
+/// Lets the survivors start with the data that they have, and records the recovery.
+fn finish(
+    directory: &ClusterDirectory,
+    state: &mut StateFile,
+    plan: &RecoveryPlan,
+) -> Result<(), RecoverError> {
+    state.reached.clear();
+    state.write(&directory.supervisor_json())?;
+    in_use::clear(directory.path());
     if let Ok(mut events) = EventLog::open(directory) {
         let event = ClusterEvent::Recovered { from: plan.chosen, voters: &plan.voters_after };
         events.record(unix_millis(), None, &event);
     }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -46,8 +46,10 @@ use super::status_poll::Poller;
 use super::throughput::sample_throughput;
 use super::{byzantine, certificate_set, engine};
 use super::{health_events, launch};
+use crate::rescue;
 use kvraft_config::{
     ClusterConfig, ClusterDirectory, ConfigError, TlsMode, applied, create_file, in_use,
+    steady_clock,
 };
 use kvraft_console::{Console, Token};
 use kvraft_observe::origin_policy::OriginPolicy;
@@ -227,6 +229,7 @@ pub async fn run(options: Options) -> Result<SupervisorExit, SupervisorError> {
     }
     if ended == SupervisorExit::Down {
         in_use::clear(directory.path());
+        let _ = rescue::remove_unused(directory, cluster.config().id);
     }
     Ok(ended)
 }
@@ -313,9 +316,10 @@ fn prepare(
             startup_events.push(ClusterEvent::SupervisorReplaced { running_nodes: found.len() });
         }
     }
-    if in_use::was_copied(directory.path()) {
-        startup_events.push(ClusterEvent::CopiedInUse);
+    if found.is_empty() {
+        in_use::check(directory.path())?;
     }
+    steady_clock::publish(directory.path());
     let chosen = launch::chosen_addresses(directory, state);
     // The user may choose a port that another cluster has claimed for a stopped node.
     let is_lost = |at| !ports.claim(at) && (!chosen.contains(&at) || is_taken(at));

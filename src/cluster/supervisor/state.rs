@@ -13,6 +13,7 @@ use std::{fs, io};
 use serde::{Deserialize, Serialize};
 
 use super::fault_ledger::{ChaosState, ClientState};
+use super::progress::Position;
 use kvraft_ca as certificates;
 use kvraft_config::{
     Address, ClusterConfig, ClusterDirectory, Member, Members, NodeConfig, NodeDirectory, NodeTls,
@@ -55,6 +56,9 @@ pub struct StateFile {
     /// Address of the supervisor's metrics.
     pub http: SocketAddr,
     pub nodes: BTreeMap<NodeId, NodeRecord>,
+    /// Farthest durable position of each node's log.
+    #[serde(default)]
+    pub(super) reached: BTreeMap<NodeId, Position>,
     /// Injected faults.
     #[serde(default)]
     pub(super) chaos: ChaosState,
@@ -194,6 +198,7 @@ impl StateFile {
             supervisor: None,
             http: ports.next()?,
             nodes,
+            reached: BTreeMap::new(),
             chaos: ChaosState::default(),
             clients: ClientState::default(),
             ops: None,

@@ -14,7 +14,7 @@ use super::history_writer::{
 use super::lease_tracker::{LeaseTracker, unknown_revoke_events};
 use kvraft_checker::history::Event;
 use kvraft_checker::history::message::{Line, Note};
-use kvraft_text::unix_millis;
+use kvraft_config::steady_clock::{steady_millis, to_calendar};
 use kvraft_types::LeaseId;
 
 /// Clock and history. Clones are cheap and share both.
@@ -52,7 +52,7 @@ impl HistoryHandle {
     pub fn start(lanes: u64, out: Option<Box<dyn Write>>) -> HistoryHandle {
         let inner = SharedHistory {
             began: Instant::now(),
-            began_unix_millis: unix_millis(),
+            began_unix_millis: steady_millis(),
             lanes: lanes.max(1),
             processes: RefCell::new((0..lanes.max(1)).collect()),
             writer: RefCell::new(Some(HistoryWriter::new(out))),
@@ -71,7 +71,12 @@ impl HistoryHandle {
         self.inner.began.elapsed()
     }
 
-    /// Returns the Unix time of the start, in milliseconds.
+    /// Returns the Unix time of the start in milliseconds, by the calendar clock as it is set now.
+    pub fn began_on_calendar(&self) -> u64 {
+        to_calendar(self.began_unix_millis())
+    }
+
+    /// Same as [`Self::began_on_calendar`], but does not change if the calendar clock is set.
     pub fn began_unix_millis(&self) -> u64 {
         self.inner.began_unix_millis
     }

@@ -119,7 +119,7 @@ pub struct LeaderMonitor {
 impl LeaderMonitor {
     /// Starts the monitor. Must run on a `LocalSet`.
     pub fn start(supervisor: &Address, history_handle: &HistoryHandle) -> LeaderMonitor {
-        let began_unix_millis = history_handle.began_unix_millis();
+        let began_unix_millis = history_handle.began_on_calendar();
         let seen = Rc::new(RefCell::new(LeaderObservations {
             exits: NodeExits::from_now(),
             disturbances: Disturbances { began_unix_millis, ..Disturbances::default() },
@@ -247,10 +247,10 @@ async fn poll_supervisor(
         if status.consensus().capabilities().stable_leader {
             seen.borrow_mut().record_leader(&status, history_handle.now());
         }
-        seen.borrow_mut().record_reports(&status, history_handle.began_unix_millis());
+        seen.borrow_mut().record_reports(&status, history_handle.began_on_calendar());
         let last = seen.borrow().last_event;
         let events = requests::events(&supervisor, last, MAX_EVENTS, Duration::ZERO).await?;
-        let events = seen.borrow_mut().of_trial(events, history_handle.began_unix_millis());
+        let events = seen.borrow_mut().of_trial(events, history_handle.began_on_calendar());
         let is_quiet = faults.is_empty()
             && events.is_empty()
             && status.nodes.iter().all(|node| node.is_ready() || !node.state.is_alive());

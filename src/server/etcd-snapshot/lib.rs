@@ -97,7 +97,10 @@ pub fn copy(from: impl Read + Seek, skip_to: Option<Revision>, file: &mut File) 
     for name in AUTH_BUCKETS.into_iter().chain(["key", "lease"]) {
         let mut result = Ok(());
         let pairs = source.bucket(name)?.map_while(|it| it.map_err(|why| result = Err(why)).ok());
-        database.add_bucket(name, pairs.map(|(key, value)| (key.to_vec(), value.to_vec())))?;
+        let pairs = pairs.map(|(key, value)| (key.to_vec(), value.to_vec()));
+        // As in `write`, a record without a key shows the revision to etcd's tools.
+        let end = skip_to.filter(|_| name == "key").map(|to| (revision_key(to, 0), Vec::new()));
+        database.add_bucket(name, pairs.chain(end))?;
         result?;
     }
     let mut meta = BTreeMap::new();

@@ -10,7 +10,7 @@
 
 use std::fs;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use prost::Message;
@@ -19,6 +19,7 @@ use crate::bolt::reader::damaged;
 use kvraft_types::{LogIndex, Term};
 
 /// Kinds of records.
+const METADATA: i64 = 1;
 const ENTRY: i64 = 2;
 const HARD_STATE: i64 = 3;
 const CHECKSUM: i64 = 4;
@@ -75,14 +76,42 @@ pub struct LogEnd {
     pub committed: LogIndex,
     /// No later entry contains a request.
     pub last_request: LogIndex,
+    /// Checksum of the IDs of the member and of its cluster.
+    pub member: u32,
 }
 
-/// Reads and checks the log in `directory`. Like etcd, it ignores a torn last record.
-pub fn read_end(directory: &Path) -> io::Result<LogEnd> {
+/// Place in a member's log. It only grows, whereas a leader may replace entries with fewer.
+pub struct Position {
+    /// Same as [`LogEnd::member`].
+    pub member: u32,
+    pub file: u64,
+    pub offset: u64,
+}
+
+/// Syncs the log in `directory`, so that no power cut can shorten it, and returns its end.
+pub fn durable_position(directory: &Path) -> io::Result<Position> {
+    let path = list_files(directory)?.pop().ok_or(io::ErrorKind::NotFound)?;
+    let sequence = path.file_name().and_then(|name| name.to_str()?.split('-').next());
+    let file = sequence.and_then(|digits| u64::from_str_radix(digits, 16).ok());
+    let mut end = LogEnd::default();
+    let offset = end.read_file(&fs::read(&path)?.into(), true).ok();
+    let (Some(file), Some(offset)) = (file, offset) else { return Err(damaged("it is damaged")) };
+    fs::File::open(path)?.sync_data()?;
+    fs::File::open(directory)?.sync_all()?;
+    Ok(Position { member: end.member, file, offset: offset as u64 })
+}
+
+fn list_files(directory: &Path) -> io::Result<Vec<PathBuf>> {
     let entries = fs::read_dir(directory)?.map(|entry| Ok(entry?.path()));
     let mut files = entries.collect::<io::Result<Vec<_>>>()?;
     files.retain(|path| path.extension() == Some("wal".as_ref()));
     files.sort();
+    Ok(files)
+}
+
+/// Reads and checks the log in `directory`. Like etcd, it ignores a torn last record.
+pub fn read_end(directory: &Path) -> io::Result<LogEnd> {
+    let files = list_files(directory)?;
     let mut end = LogEnd::default();
     for (position, path) in files.iter().enumerate() {
         let is_last = position + 1 == files.len();
@@ -93,8 +122,8 @@ pub fn read_end(directory: &Path) -> io::Result<LogEnd> {
 }
 
 impl LogEnd {
-    /// Follows the records of one file. The error is the position of a damaged one.
-    fn read_file(&mut self, file: &Bytes, is_last: bool) -> Result<(), usize> {
+    /// Follows the records of one file, and returns their end. The error is where one is damaged.
+    fn read_file(&mut self, file: &Bytes, is_last: bool) -> Result<usize, usize> {
         let mut offset = 0;
         let mut crc = 0;
         while let Some(header) = file[offset..].first_chunk().filter(|it| **it != [0; 8]) {
@@ -102,17 +131,17 @@ impl LogEnd {
             let start = offset + header.len();
             let next = start + length + usize::from(header[7] & 7);
             if next > file.len() {
-                return if is_last { Ok(()) } else { Err(offset) };
+                return if is_last { Ok(offset) } else { Err(offset) };
             }
             let record = Record::decode(file.slice(start..start + length)).ok();
             match record.and_then(|record| self.follow(&record, crc)) {
                 Some(new) => crc = new,
-                None if is_last && is_torn(file, start, next) => return Ok(()),
+                None if is_last && is_torn(file, start, next) => return Ok(offset),
                 None => return Err(offset),
             }
             offset = next;
         }
-        Ok(())
+        Ok(offset)
     }
 
     /// Takes one record, after those with the checksum `crc`. Returns the new checksum, or `None`
@@ -123,6 +152,7 @@ impl LogEnd {
             return None;
         }
         match record.kind {
+            METADATA => self.member = crc32c::crc32c(&record.data),
             ENTRY => {
                 // An entry replaces those from its index on.
                 let Entry { term, index, data } = Entry::decode(record.data.clone()).ok()?;
@@ -182,7 +212,7 @@ mod tests {
 
     fn read(file: Vec<u8>, is_last: bool) -> Result<(u64, u64), usize> {
         let mut end = LogEnd::default();
-        end.read_file(&file.into(), is_last).map(|()| (end.committed.0, end.last_index.0))
+        end.read_file(&file.into(), is_last).map(|_| (end.committed.0, end.last_index.0))
     }
 
     #[test]

@@ -95,6 +95,7 @@ fn restrict(config: &NodeConfig, more: &[PathBuf]) -> Result<SandboxSupport, Rul
     // An operator may have moved the data to another volume and left a symbolic link.
     let mut writable = Vec::from(["", "log", "record"].map(|name| config.directory.join(name)));
     writable.extend(rescue_directory(&config.directory));
+    writable.extend(config.outer_rescue_directory());
     let mut readable: Vec<PathBuf> = SYSTEM_PATHS.map(PathBuf::from).into();
     readable.extend_from_slice(more);
     readable.extend(config.tls.iter().flat_map(|tls| certificate_directories(&tls.directory)));

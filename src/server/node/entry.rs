@@ -11,7 +11,7 @@ use crate::run::{LOG_TARGET, Launch, RunEnd};
 use crate::run_options::RunOptions;
 use crate::{DirectoryLock, LogFile, NodeError, core_choice};
 use kvraft_config::gateway_errors::GatewayErrors;
-use kvraft_config::{LogFormat, NodeConfig, TimeoutMode};
+use kvraft_config::{LogFormat, NodeConfig, TimeoutMode, steady_clock};
 use kvraft_limits::Limits;
 use kvraft_node_files::sandbox;
 use kvraft_observe::VERSION;
@@ -62,7 +62,8 @@ fn run_after(
     prepare: fn(&NodeConfig),
 ) -> Result<(), NodeError> {
     let _lock = DirectoryLock::take(&config.directory)?;
-    let rescue = Rescue::prepare(&config.directory).map(Rc::new);
+    steady_clock::follow(&config.directory.join("../.."));
+    let rescue = Rescue::prepare(&config).map(Rc::new);
     rescue.iter().try_for_each(|rescue| rescue.move_back(&config.directory))?;
     resume(&config.directory.join("log"))?;
     let (context, log_file) = start_log(&config)?;

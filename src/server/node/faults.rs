@@ -23,16 +23,16 @@ use super::inbox::Inbox;
 use super::peers::Peers;
 use kvraft_chaos::link::Policy;
 use kvraft_chaos::{FaultId, FaultTable, link_faults};
+use kvraft_config::steady_clock::steady_millis;
 use kvraft_consensus::Lie;
 pub use kvraft_node_files::FAULTS_FILE;
 use kvraft_peer::WireFormat;
 use kvraft_storage::DiskFaultInjector;
-use kvraft_text::unix_millis;
 use kvraft_types::{Instant, NodeId};
 
 const LOG_TARGET: &str = "kvraft::node::faults";
 
-/// Maximum time until a change of the calendar clock is noticed.
+/// Maximum time until a suspension of the machine is noticed.
 const MAX_SLEEP: Duration = Duration::from_millis(500);
 
 /// Replaces the faults on the links, whichever core's messages they carry.
@@ -92,7 +92,7 @@ impl Faults {
     ) -> Rc<Faults> {
         // The clock has just started without the earlier jumps, and need not repeat them.
         let mut jumps = BTreeMap::new();
-        table.clock_jumps(unix_millis(), &mut jumps);
+        table.clock_jumps(steady_millis(), &mut jumps);
         let faults = Faults {
             jumps: RefCell::new(jumps),
             disk,
@@ -142,7 +142,7 @@ impl Faults {
 
     /// Returns the time that injected faults add to each write.
     pub(crate) fn disk_delay_millis(&self) -> u64 {
-        self.table.borrow().disk_faults(unix_millis()).delay_millis
+        self.table.borrow().disk_faults(steady_millis()).delay_millis
     }
 
     /// Version of the current table.
@@ -152,14 +152,14 @@ impl Faults {
 
     /// Number of faults currently active.
     pub fn active_count(&self) -> usize {
-        self.table.borrow().active_count(unix_millis())
+        self.table.borrow().active_count(steady_millis())
     }
 
     /// Ends faults when their time is over, and switches flapping faults on and off.
     pub async fn run(self: Rc<Self>) {
         loop {
             // In the other order, a fault that ends in between would stay in force for ever.
-            let now = unix_millis();
+            let now = steady_millis();
             self.apply();
             let next = self.table.borrow().next_change(now);
             let delay = next.map(|next| Duration::from_millis(next - now).min(MAX_SLEEP));
@@ -177,7 +177,7 @@ impl Faults {
     }
 
     fn apply(&self) {
-        let (table, now) = (self.table.borrow(), unix_millis());
+        let (table, now) = (self.table.borrow(), steady_millis());
         self.disk.set(table.disk_faults(now));
         let jumps = table.clock_jumps(now, &mut self.jumps.borrow_mut());
         self.clock.disturb(table.clock_rate(now), &jumps, table.sets_clock_back(now));

@@ -34,6 +34,7 @@ use super::status::NodeView;
 use super::tls::{NodeSecurity, is_of_local_cluster, unusable_file};
 use super::{LogFile, NodeError, RunOptions};
 use kvraft_access::{AccessControl, ThreadAccess};
+use kvraft_config::steady_clock::steady_millis;
 use kvraft_config::{NodeConfig, TimeoutMode};
 use kvraft_consensus::{Config, Lease, Lie, Signer};
 use kvraft_grpc::CallMetrics;
@@ -47,7 +48,6 @@ use kvraft_observe::{MetricsToken, Registry};
 use kvraft_peer::WireFormat;
 use kvraft_replica::{Fatal, Options, Replica};
 use kvraft_storage::{DiskError, FileDisk, LogOptions};
-use kvraft_text::unix_millis;
 use kvraft_types::Random;
 
 pub(crate) const LOG_TARGET: &str = "kvraft::node::run";
@@ -198,7 +198,7 @@ fn open<C: WireFormat>(
     let disk = FileDisk::open(&directory, config.durability, Box::new(move || waker.ring()))?;
     // Injected disk faults apply from the start.
     let (table, injector) = (read_table(&config.directory)?, disk.fault_injector());
-    injector.set(table.disk_faults(unix_millis()));
+    injector.set(table.disk_faults(steady_millis()));
     let announcement = announcement(&config, host);
     let client_url = announcement.client_urls.first().cloned().unwrap_or_default();
     let options = Options { announcement: Some(announcement), ..options(&config, &budget.limits) };

@@ -9,8 +9,8 @@ use super::faults::{FAULTS_FILE, Faults};
 use kvraft_chaos::FaultTable;
 use kvraft_chaos::released::NodeFault;
 use kvraft_config::replace_file;
+use kvraft_config::steady_clock::steady_millis;
 pub use kvraft_node_files::LEDGER_FILE;
-use kvraft_text::unix_millis;
 
 /// Faults of the whole cluster, as the last operator described them.
 #[derive(Default, Serialize, Deserialize)]
@@ -33,7 +33,7 @@ impl SavedFaults {
         if table.version < self.faults.version() {
             return Ok(());
         }
-        let ahead_millis = unix_millis().wrapping_sub(now_millis) as i64;
+        let ahead_millis = steady_millis().wrapping_sub(now_millis) as i64;
         for fault in &mut table.faults {
             let times = [&mut fault.since_millis].into_iter().chain(&mut fault.until_millis);
             times.for_each(|time| *time = time.saturating_add_signed(ahead_millis));
@@ -52,7 +52,7 @@ impl SavedFaults {
     pub fn ledger(&self) -> (String, u64) {
         let bytes = std::fs::read(self.directory.join(LEDGER_FILE)).unwrap_or_default();
         let Ledger { text, ahead_millis } = serde_json::from_slice(&bytes).unwrap_or_default();
-        (text, unix_millis().wrapping_sub(ahead_millis as u64))
+        (text, steady_millis().wrapping_sub(ahead_millis as u64))
     }
 }
 

@@ -7,6 +7,7 @@
 //!     ├── applied.json           those settings as the supervisor has read them
 //!     ├── applied-nodes.json     the settings with which each node was started
 //!     ├── in-use                 present until the cluster is taken down
+//!     ├── clock-origin           origin of the clock by which faults end
 //!     ├── members.toml           initial members
 //!     ├── public-keys.toml       with `bft`: the nodes' public keys
 //!     ├── evidence/              with `bft`: proof against each node that has lied

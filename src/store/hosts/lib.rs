@@ -40,6 +40,7 @@ mod node_state;
 pub mod offline;
 pub mod replacement;
 pub mod review;
+pub mod revision_jump;
 
 pub use description::{Answer, Description, Founder, HostState, MemberState, join, silent};
 pub use node_state::NodeState;

@@ -6,6 +6,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 
+use super::revision_jump::RevisionJump;
 use kvraft_consensus::{Entry, FaultModel, Persist, SnapshotMetadata, ToBytes};
 use kvraft_kv::revision_bump::bump_revision;
 use kvraft_kv::{AppliedState, StateMachine, StateMachineOptions};
@@ -112,16 +113,17 @@ impl<D: Disk> OfflineLog<D> {
     }
 
     /// Returns the state with which a recovery continues: that after all entries and one more,
-    /// which `mark` describes. The revision jumps by `bump`.
+    /// which `mark` describes.
     pub fn recovered_state(
         &mut self,
         mark: &SnapshotMetadata,
-        bump: u64,
+        jump: RevisionJump,
     ) -> Result<StateMachine, RewriteError> {
         let mut machine = self.replay()?;
         machine.skip(mark.index);
         machine.set_members(&mark.configuration.members(), &mark.configuration.voters);
-        bump_revision(&mut machine, bump).map_err(RewriteError::Failed)?;
+        let amount = jump.amount(machine.revision()).map_err(RewriteError::Failed)?;
+        bump_revision(&mut machine, amount).map_err(RewriteError::Failed)?;
         Ok(machine)
     }
 

@@ -38,6 +38,8 @@ fn rolled_back_disks_cause_two_leaders_and_diverged_replicas() {
     let cluster = TestCluster::local(3);
     cluster.ok("cluster down");
     cluster.edit_settings(TIMEOUTS);
+    // Without syncs, the supervisor notes no progress, so it does not notice the older logs.
+    cluster.ok("config set durability=none");
     cluster.ok("cluster up");
     let prometheus = Prometheus::attach(&cluster);
     cluster.ok("put a before");

@@ -174,13 +174,13 @@ fn fail_recovery(line: &str) {
 #[test]
 #[ignore = "slow"]
 fn a_recovery() {
-    fail_recovery("cluster recover --from 1 --yes");
+    fail_recovery("cluster recover --from 1 --yes --keep-revisions");
 }
 
 #[test]
 #[ignore = "slow"]
 fn a_recovery_with_a_jump_of_the_revision() {
-    fail_recovery("cluster recover --from 1 --yes --bump-revision 1000 --mark-compacted");
+    fail_recovery("cluster recover --from 1 --yes");
 }
 
 #[test]

@@ -163,7 +163,11 @@ fn a_standalone_node_saves_an_emptied_directory_and_does_not_create_a_deleted_on
     cluster.host(1).kill();
     shell(&cluster, &format!("mv copy {host}"));
     cluster.host(1).start();
-    cluster.wait_for_log(1, &["this data was copied"]);
+    cluster.wait_for_log(1, &["while it was in use", "kvctl cluster recover --data"]);
+    cluster.ok(&["cluster", "recover", "--data", &cluster.file(&host), "--yes"]);
+    cluster.host(1).kill();
+    cluster.host(1).start();
+    assert_eq!(cluster.eventually_ok("get a"), "kept\n");
 }
 
 #[test]

@@ -166,6 +166,8 @@ fn voters_that_forget_a_term() {
     let cluster = TestCluster::local(3);
     cluster.ok("cluster down");
     cluster.edit_settings(TIMEOUTS);
+    // Without syncs, the supervisor notes no progress, so it does not notice the older logs.
+    cluster.ok("config set durability=none");
     cluster.ok("cluster up");
     let logs = [2, 3].map(|node| cluster.node_directory(node).join("log"));
     for log in &logs {

@@ -7,9 +7,6 @@ use crate::failure::Failure;
 use kvraft_advice::{Advice, Command as ShellCommand};
 use kvraft_control::Action;
 
-/// Options that keep revisions and fencing tokens growing when data is replaced.
-pub const BUMP: [&str; 3] = ["--bump-revision", "1000000000", "--mark-compacted"];
-
 /// Service managers that may run the nodes. Without `--ssh` or `--exec`, it may be either.
 pub struct Services {
     systemd: Option<Shell>,

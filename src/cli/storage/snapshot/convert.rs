@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use serde::Serialize;
 
 use super::decryption::{Decryption, warn};
-use super::save::{persist, refuse_to_overwrite, temp_file_beside};
+use super::save::{check_replacement, persist, refuse_to_overwrite, temp_file_beside};
 use crate::Global;
 use crate::common::interrupt::Interrupt;
 use crate::common::job::{Job, Needs};
@@ -14,7 +14,7 @@ use crate::common::units::short_size;
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::output::{self, Format};
 use kvraft_backup_file::{Contents, Source, Summary};
-use kvraft_supervisor::backup::{BackupError, BackupInfo};
+use kvraft_supervisor::backup::BackupInfo;
 use kvraft_types::Revision;
 
 /// Write a saved snapshot in etcd's format
@@ -22,6 +22,8 @@ use kvraft_types::Revision;
 /// `etcdutl snapshot status` and `restore` read the new file (`etcdctl` in etcd 3.4). An etcd
 /// that starts from it has all keys and leases and continues at the same revision; earlier
 /// revisions count as compacted. The input may also come from `etcdctl snapshot save`.
+///
+/// kvraft's users cannot be converted, so a backup with authentication needs --drop-auth.
 ///
 /// A snapshot of etcd itself keeps its history, users and roles, so this command also decrypts one.
 #[derive(Debug, clap::Args)]
@@ -39,9 +41,12 @@ pub struct Convert {
     /// New file for etcd, which is not encrypted
     #[arg(value_name = "ETCD-FILE")]
     pub to: PathBuf,
-    /// Replace an existing file
+    /// Replace an existing snapshot of etcd
     #[arg(long)]
     pub force: bool,
+    /// Convert a kvraft backup without its authentication
+    #[arg(long)]
+    drop_auth: bool,
     #[command(flatten)]
     pub decryption: Decryption,
 }
@@ -78,7 +83,9 @@ async fn run(global: &Global, command: Convert) -> CommandResult {
     // The file is deleted unless it gets its final name, even after Ctrl-C.
     let file = temp_file_beside(path)?;
     let output = file.as_file().try_clone().map_err(write_failure)?;
-    let work = super::with_progress("converting the snapshot", move || convert(&source, output));
+    let drops_auth = command.drop_auth;
+    let work = move || convert(&source, output, drops_auth);
+    let work = super::with_progress("converting the snapshot", work);
     let converted = tokio::select! {
         done = work => done?,
         () = interrupt.wait() => {
@@ -87,6 +94,7 @@ async fn run(global: &Global, command: Convert) -> CommandResult {
         }
     };
     let facts = converted?.map_err(write_failure)?;
+    check_replacement(&file, path, None)?;
     persist(file, path, command.force)?;
     match global.output {
         Format::Json => output::json(&SnapshotConvertOutput { file: path, facts })?,
@@ -108,10 +116,11 @@ async fn run(global: &Global, command: Convert) -> CommandResult {
 fn convert(
     source: &Source,
     mut output: File,
-) -> Result<std::io::Result<ConversionSummary>, BackupError> {
+    drops_auth: bool,
+) -> Result<std::io::Result<ConversionSummary>, Failure> {
     let contents = Contents::load(source)?;
     warn(contents.summary.caveat());
-    warn(contents.summary.conversion_caveat());
+    warn(contents.summary.check_conversion(drops_auth)?);
     let written = contents
         .write_for_etcd(source, &mut output)
         .and_then(|bytes| output.sync_all().map(|()| bytes));

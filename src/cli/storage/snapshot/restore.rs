@@ -10,7 +10,6 @@ use super::with_progress;
 use crate::cluster::engine_options::EngineOptions;
 use crate::cluster::host_data::{HostData, Replacement};
 use crate::cluster::settings::{for_up, new_config};
-use crate::cluster::standalone::service::BUMP;
 use crate::common::interrupt::Interrupt;
 use crate::common::job::{Job, Needs};
 use crate::common::units::parse_positive_duration;
@@ -21,12 +20,11 @@ use crate::{Global, cluster};
 use kvraft_backup_file::Summary;
 use kvraft_config::quota::Quota;
 use kvraft_config::{
-    ClusterConfig, Durability, HostPort, MAX_NODES, PEER_PORT, TlsMode, Transport,
+    ClusterConfig, Durability, HostPort, MAX_NODES, PEER_PORT, TlsMode, Transport, in_use,
 };
 use kvraft_diagnosis::Diagnosis;
 use kvraft_handle::check_config;
 use kvraft_handle::restore::{RestoreRequest, Restored, last_term};
-use kvraft_hosts::generation::GenerationRecord;
 use kvraft_hosts::replacement::check_command;
 use kvraft_supervisor::backup;
 use kvraft_supervisor::engine::{EngineSettings, Feature};
@@ -41,7 +39,10 @@ use kvraft_supervisor::launch::{self, StartOptions};
 ///
 /// A backup has no settings, ports or number of nodes. Choose them with --set and -n.
 ///
-/// An etcd snapshot keeps its revisions, history, leases, users and roles.
+/// The revision jumps ahead and the history is compacted, so that no fencing token is issued twice.
+/// Use --keep-revisions for a move that has lost no write, or to read the history.
+///
+/// An etcd snapshot keeps its leases, users and roles.
 ///
 /// --engine etcd rehearses etcd's own restore: it gives the unchanged file to etcdutl (before 3.5:
 /// etcdctl), and prints each command. So the file's alarms and size are restored too. From a
@@ -57,7 +58,7 @@ Examples:
   kvctl snapshot restore backup.snap --name new
   kvctl snapshot restore backup.snap --name new -n 3 --no-start
   kvctl snapshot restore backup.snap --name new --set protected=true
-  kvctl snapshot restore backup.snap --name new --bump-revision 1000000000 --mark-compacted
+  kvctl snapshot restore backup.snap --name new --keep-revisions
   kvctl snapshot restore etcd.db --name new --quota 8GiB
   kvctl snapshot restore etcd.db --name new --engine etcd
   kvctl snapshot restore etcd.db --name new --engine etcd --defrag
@@ -104,7 +105,7 @@ pub struct Restore {
     #[arg(long, value_name = "DIR", requires = "host",
           conflicts_with_all = ["nodes", "transport", "durability", "tls", "no_start", "timeout",
                                 "quota", "engine", "binary", "etcd_flag", "defrag",
-                                "skip_hash_check"])]
+                                "skip_hash_check", "drop_auth"])]
     pub data: Option<PathBuf>,
     /// That node's entry in its --peers
     #[arg(long, value_name = "HOST", requires = "data",
@@ -124,6 +125,9 @@ pub struct Restore {
     /// With --engine etcd: let etcd's tool restore a file whose checksum is wrong
     #[arg(long)]
     skip_hash_check: bool,
+    /// With --engine etcd: restore a kvraft backup without its authentication
+    #[arg(long)]
+    drop_auth: bool,
 }
 
 /// JSON output of the command.
@@ -142,7 +146,8 @@ impl Restore {
         RestoreRequest {
             file: self.file.clone(),
             passphrase_file: self.decryption.passphrase_file.clone(),
-            bump: self.bump.amount(),
+            jump: self.bump.jump(),
+            drops_auth: self.drop_auth,
             quota: self.quota.unwrap_or_default(),
             defragments: self.defrag,
             skips_hash_check: self.skip_hash_check,
@@ -157,7 +162,7 @@ pub fn job(command: Restore) -> Job {
     let file = command.file.to_string_lossy().into_owned();
     Job::new(Needs::NoCluster, command, run).instead(move |_, services, _| {
         let restore = ["snapshot", "restore", &file, "--data", services.data(), "--host", "HOST"];
-        services.run_kvctl("HOST, once no node has a log", &[&restore[..], &BUMP].concat())
+        services.run_kvctl("HOST, once no node has a log", &restore)
     })
 }
 
@@ -172,7 +177,7 @@ async fn run(global: &Global, command: Restore) -> CommandResult {
     let verified = restore.verify(config.clone(), settings).await?;
     let mut interrupt = Interrupt::new()?;
     let Restored { summary, mut commands } = verified.create(interrupt.wait()).await?;
-    command.bump.warn_if_missing();
+    command.bump.explain();
     cluster::warn_about_size(config.nodes as usize, config.fault_model());
     if !command.no_start {
         tokio::select! {
@@ -239,7 +244,7 @@ async fn restore_host(
     host: &HostPort,
 ) -> CommandResult {
     let restore = global.cluster().restore(command.request());
-    let contents = restore.load_for_host().await?;
+    let (contents, mut record) = restore.load_for_host().await?;
     HostData::create(path)?;
     let data = HostData::take(path, &command.replacement).await?;
     if data.directory.identity()?.is_some() {
@@ -249,16 +254,15 @@ async fn restore_host(
     let log = data.directory.log();
     let address = host.clone();
     let snapshot = &contents.summary;
-    let mut record =
-        GenerationRecord::restored(snapshot.info.cluster, contents.machine.state_hash());
     record.is_forced = command.replacement.force;
     let answers = command.replacement.ask(global, &data, host, &[]).await?;
     check_command(host, &mut record, &answers)?;
     let term = last_term(snapshot);
     let create = move || backup::create_host(&log, &address, &contents.machine, &record, term);
     with_progress("restoring", create).await?.map_err(|error| restore.failed(error))?;
+    in_use::clear(path);
     command.replacement.report(host, &answers);
-    command.bump.warn_if_missing();
+    command.bump.explain();
     let file = &command.file;
     let name = &host.to_string();
     match global.output {

@@ -23,7 +23,7 @@ use crate::common::job::{Job, Needs};
 use crate::common::units::{parse_positive_duration, short_duration, short_size};
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::output::{self, Format};
-use kvraft_backup_file::{OlderBackups, read_passphrase};
+use kvraft_backup_file::{OlderBackups, may_replace, read_passphrase};
 use kvraft_control::SnapshotDescription;
 use kvraft_diagnosis::Diagnosis;
 use kvraft_handle::backup::{Backup, BackupRequest, Fetched};
@@ -68,7 +68,7 @@ pub struct Save {
     /// Save the log in this directory of a node on this machine, which may be behind
     #[arg(long, value_name = "DIR", conflicts_with_all = ["keep", "node"])]
     pub(crate) data: Option<PathBuf>,
-    /// Replace an existing file
+    /// Replace an existing backup of the same cluster
     #[arg(long)]
     pub force: bool,
     /// Afterwards, keep only this cluster's newest N .snap files in the file's directory
@@ -182,6 +182,20 @@ pub(super) fn refuse_to_overwrite(path: &Path, force: bool) -> Result<(), Failur
     Ok(())
 }
 
+/// Refuses to give `new` the name of another cluster's backup, or of a file of another kind.
+pub(super) fn check_replacement(
+    new: &NamedTempFile,
+    path: &Path,
+    passphrase: Option<&str>,
+) -> Result<(), Failure> {
+    if may_replace(new.path(), path, passphrase) {
+        return Ok(());
+    }
+    let why = "is no backup of the same cluster, format and passphrase";
+    Err(Failure::usage(format!("{} {why}, so it was not replaced", path.display()))
+        .next("name another file, or delete that one first"))
+}
+
 async fn save(
     backup: &Backup<'_>,
     command: &Save,
@@ -198,6 +212,7 @@ async fn save(
     let Fetched { node, revision, snapshot } = backup.write(&sink, passphrase).await?;
     if let Some(file) = file {
         sink.sync_all().map_err(SaveError::Unwritable)?;
+        check_replacement(&file, &command.file, passphrase)?;
         persist(file, &command.file, command.force)?;
     }
     let (file, seconds) = (command.file.clone(), began.elapsed().as_secs_f64());

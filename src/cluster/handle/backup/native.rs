@@ -10,12 +10,14 @@ use crate::error::SaveError;
 use crate::{Activity, ClusterHandle, HandleError, Selection};
 use kvraft_client::Options;
 use kvraft_control::{
-    ControlError, NodeClient, NodeState, NodeStatus, SnapshotDescription, State, SupervisorClient,
+    ClusterStatus, ControlError, NodeClient, NodeState, NodeStatus, SnapshotDescription, State,
+    SupervisorClient,
 };
 use kvraft_kv::Query;
 use kvraft_protocol::{AdminRequest, AdminResult, Consistency};
-use kvraft_supervisor::backup::SnapshotVerifier;
-use kvraft_types::{NodeId, Revision};
+use kvraft_storage::snapshot_format::{Item, SnapshotEncoder};
+use kvraft_supervisor::backup::{SnapshotVerifier, identity_in_backups};
+use kvraft_types::{ClusterId, NodeId, Revision};
 
 /// Interval between checks of a node that has not applied enough yet.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -68,7 +70,9 @@ pub async fn fetch(
         Err(error) => return Err(error.into()),
     }
     drop(progress);
-    let snapshot = copy(cluster, &client, &status, destination).await?;
+    let ClusterStatus { cluster: id, directory, .. } = supervisor.status().await?;
+    let identity = identity_in_backups(id, &directory);
+    let snapshot = copy(cluster, &client, &status, identity, destination).await?;
     Ok(Fetched { node, revision: newest.unwrap_or(status.revision), snapshot })
 }
 
@@ -141,11 +145,13 @@ async fn node_client(
     }
 }
 
-/// Copies the newest snapshot of the node and verifies it on the way.
+/// Copies the newest snapshot of the node, as one of the cluster `identity`, and verifies it on
+/// the way.
 async fn copy(
     cluster: &ClusterHandle,
     client: &NodeClient,
     status: &NodeStatus,
+    identity: ClusterId,
     destination: Destination<'_>,
 ) -> Result<SnapshotDescription, HandleError> {
     let (snapshot, facts) = client.open_snapshot().await?;
@@ -156,18 +162,32 @@ async fn copy(
     let damaged = |what| SaveError::Damaged { node: status.node, what };
     let mut sink = destination.open()?;
     let mut check = SnapshotVerifier::default();
+    let mut encoder = None;
     let mut offset = 0;
     while offset < facts.bytes {
         let chunk = snapshot.read(offset).await?;
         if chunk.is_empty() {
             return Err(damaged(format!("it ends after {offset} bytes")).into());
         }
-        check.push(&chunk, &mut |_| Ok(())).map_err(damaged)?;
-        sink.push(&chunk).map_err(SaveError::Unwritable)?;
+        let mut encoded = Vec::new();
+        let mut encode = |item| {
+            match item {
+                Item::Mark(mark) => {
+                    let (begun, header) = SnapshotEncoder::begin(identity, &mark);
+                    encoder = Some(begun);
+                    encoded.push(header);
+                }
+                Item::Part(part) => encoded.extend(encoder.as_mut().map(|it| it.part(&part))),
+            }
+            Ok(())
+        };
+        check.push(&chunk, &mut encode).map_err(damaged)?;
+        encoded.iter().try_for_each(|bytes| sink.push(bytes)).map_err(SaveError::Unwritable)?;
         offset += chunk.len() as u64;
         progress.copied(offset);
     }
     check.finish().map_err(damaged)?;
+    encoder.iter_mut().try_for_each(|it| sink.push(&it.end())).map_err(SaveError::Unwritable)?;
     sink.finish().map_err(SaveError::Unwritable)?;
     Ok(facts)
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use super::HandleError;
 use crate::selection::Selection;
+use kvraft_backup_file::LosesAuth;
 use kvraft_config::quota::Quota;
 use kvraft_control::ControlError;
 use kvraft_supervisor::backup::BackupError;
@@ -77,8 +78,10 @@ pub enum DownloadProblem {
 
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
-    #[error("--defrag and --skip-hash-check need --engine etcd")]
+    #[error("--defrag, --drop-auth and --skip-hash-check need --engine etcd")]
     OptionsOfTool,
+    #[error(transparent)]
+    LosesAuth(LosesAuth),
     #[error("{source}")]
     Backup { cluster: Arc<Selection>, source: Box<BackupError> },
     #[error("cannot restore {}: {why}", file.display())]

@@ -13,8 +13,8 @@ use kvraft_types::NodeId;
 pub enum RecoveryError {
     #[error("etcd's --force-new-cluster keeps only one voter")]
     CannotKeepVoters,
-    #[error("etcd's --force-new-cluster cannot bump the revision")]
-    CannotBump,
+    #[error("cannot raise the survivor's revision, and nothing was changed: {0}")]
+    NotRaised(std::io::Error),
     #[error("{source}")]
     Failed { cluster: Arc<Selection>, runbook: Runbook, source: Box<RecoverError> },
     /// The survivor is recovered, but `missing` nodes remain to be added.

@@ -16,8 +16,9 @@ use crate::{Activity, HandleError, Notice, background};
 use kvraft_backup_file::{Contents, FileFormat, Source, Summary, memory_file};
 use kvraft_config::etcd::{EtcdSettings, data_directory, minor_version};
 use kvraft_etcd_snapshot::EtcdFacts;
+use kvraft_hosts::revision_jump::RevisionJump;
 use kvraft_supervisor::backup::{BackupError, NewNode};
-use kvraft_types::NodeId;
+use kvraft_types::{NodeId, Revision};
 
 /// Number of bytes that cover both headers of a database, whatever its page size.
 const HEADER_BYTES: u64 = 1 << 20;
@@ -44,9 +45,8 @@ pub async fn seed(restore: &Restore<'_>, settings: &EtcdSettings) -> Result<Seed
 
 async fn read(restore: &Restore<'_>, tool: &RestoreTool) -> Result<Input, HandleError> {
     let (source, loaded) = restore.open().await?;
-    let bump = restore.request.bump;
     let skips_hash_check = restore.request.skips_hash_check;
-    let must_rewrite = bump > 0 && !tool.can_bump;
+    let must_rewrite = restore.request.jump != RevisionJump::None && !tool.can_bump;
     let summary = match loaded {
         Ok(contents) if contents.summary.etcd.is_none() => {
             return rewrite(restore, contents, source).await;
@@ -73,6 +73,7 @@ async fn read(restore: &Restore<'_>, tool: &RestoreTool) -> Result<Input, Handle
     if lacks_checksum || skips_hash_check {
         options.push("--skip-hash-check".to_owned());
     }
+    let bump = restore.jump_from(summary.as_ref().map_or(Revision(0), |it| it.info.revision))?;
     if bump > 0 {
         options.extend([format!("--bump-revision={bump}"), "--mark-compacted".to_owned()]);
     }
@@ -103,7 +104,8 @@ async fn rewrite(
     source: Source,
 ) -> Result<Input, HandleError> {
     restore.bump(&mut contents)?;
-    if let Some(caveat) = contents.summary.conversion_caveat() {
+    let caveat = contents.summary.check_conversion(restore.request.drops_auth);
+    if let Some(caveat) = caveat.map_err(RestoreError::LosesAuth)? {
         restore.notify(Notice::Backup(caveat));
     }
     let summary = Some(contents.summary.clone());

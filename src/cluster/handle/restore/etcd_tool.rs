@@ -43,7 +43,7 @@ impl RestoreTool {
     }
 }
 
-fn command(tool: &Path) -> Command {
+pub fn command(tool: &Path) -> Command {
     let mut command = Command::new(tool);
     // etcdctl reads its flags and the version of its API from variables too.
     command.env_clear().envs(env::var_os("PATH").map(|path| ("PATH", path))).stdin(Stdio::null());
@@ -75,7 +75,7 @@ impl EtcdRestore {
         self.restore(node).map_err(|source| BackupError::Io { what: "restore with", path, source })
     }
 
-    fn restore(&self, node: &NewNode<'_>) -> io::Result<()> {
+    pub fn restore(&self, node: &NewNode<'_>) -> io::Result<()> {
         let data = data_directory(node.directory.path());
         let mut restore = command(&self.tool.path);
         restore.args(["snapshot", "restore"]);

@@ -21,7 +21,7 @@ pub enum Target {
 }
 
 pub async fn seed(restore: &Restore<'_>, config: &mut ClusterConfig) -> Result<Seed, HandleError> {
-    let Contents { summary, machine } = load(restore, Target::Cluster).await?;
+    let (Contents { summary, machine }, _) = load(restore, Target::Cluster).await?;
     if summary.etcd.is_some() && config.storage.history.is_default() {
         config.storage.history = Retention::All;
     }
@@ -30,16 +30,17 @@ pub async fn seed(restore: &Restore<'_>, config: &mut ClusterConfig) -> Result<S
     Ok(Seed { write, summary: Some(summary), commands: None })
 }
 
-/// Reads the snapshot and bumps its revision.
-pub async fn load(restore: &Restore<'_>, target: Target) -> Result<Contents, HandleError> {
+/// Reads the snapshot and bumps its revision. Also returns the hash of the state before that.
+pub async fn load(restore: &Restore<'_>, target: Target) -> Result<(Contents, u128), HandleError> {
     let (_, loaded) = restore.open().await?;
     let mut contents = loaded.map_err(|error| restore.failed(error))?;
+    let saved_hash = contents.machine.state_hash();
     restore.bump(&mut contents)?;
     for alarm in contents.summary.etcd.iter().flat_map(|etcd| &etcd.alarms) {
         restore.notify(Notice::AlarmDropped(alarm.to_string()));
     }
     check(restore, &contents, target)?;
-    Ok(contents)
+    Ok((contents, saved_hash))
 }
 
 /// Refuses a state that kvraft cannot hold, and reports what will differ from its origin.

@@ -4,6 +4,7 @@
 //! process. So a restore has two steps, and the caller begins to handle signals between them.
 
 mod etcd;
+mod etcd_survivor;
 mod etcd_tool;
 mod logs;
 
@@ -19,18 +20,23 @@ use kvraft_backup_file::{Contents, Source, Summary, input_length};
 use kvraft_config::quota::Quota;
 use kvraft_config::{ClusterConfig, Home};
 use kvraft_engine::{EngineSettings, etcd_settings};
+use kvraft_hosts::generation::GenerationRecord;
+use kvraft_hosts::revision_jump::RevisionJump;
 use kvraft_kv::revision_bump::bump_revision;
 use kvraft_supervisor::backup::{self, BackupError, NewNode};
+use kvraft_types::Revision;
 
+pub(crate) use etcd_survivor::raise_survivor;
 pub use logs::last_term;
 
 pub struct RestoreRequest {
     /// Backup to restore, or `-` for standard input.
     pub file: PathBuf,
     pub passphrase_file: Option<PathBuf>,
-    /// Amount to add to the revision.
-    pub bump: u64,
+    pub jump: RevisionJump,
     pub quota: Quota,
+    /// True if an etcd may serve the keys without the logins that the backup requires.
+    pub drops_auth: bool,
     /// Options for etcd's own tool.
     pub defragments: bool,
     pub skips_hash_check: bool,
@@ -80,7 +86,8 @@ impl<'a> Restore<'a> {
         settings: EngineSettings,
     ) -> Result<VerifiedRestore<'a>, HandleError> {
         let etcd = etcd_settings(&settings);
-        if (self.request.defragments || self.request.skips_hash_check) && etcd.is_none() {
+        let RestoreRequest { defragments, skips_hash_check, drops_auth, .. } = self.request;
+        if (defragments || skips_hash_check || drops_auth) && etcd.is_none() {
             return Err(RestoreError::OptionsOfTool.into());
         }
         let home = Home::from_environment()?;
@@ -92,9 +99,16 @@ impl<'a> Restore<'a> {
         Ok(VerifiedRestore { restore: self, home, config, settings, seed })
     }
 
-    /// Returns the verified state for a standalone node, which the caller writes.
-    pub async fn load_for_host(&self) -> Result<Contents, HandleError> {
-        logs::load(self, logs::Target::Host).await
+    /// Returns the verified state for a standalone node, which the caller writes, and its origin.
+    pub async fn load_for_host(&self) -> Result<(Contents, GenerationRecord), HandleError> {
+        let (contents, saved_hash) = logs::load(self, logs::Target::Host).await?;
+        // Hosts that restore the same backup form one cluster, although their times differ.
+        let hash = match self.request.jump {
+            RevisionJump::ToTime(_) => !saved_hash,
+            RevisionJump::By(_) | RevisionJump::None => contents.machine.state_hash(),
+        };
+        let record = GenerationRecord::restored(contents.summary.info.cluster, hash);
+        Ok((contents, record))
     }
 
     /// Converts an error that has left nothing behind.
@@ -127,7 +141,12 @@ impl<'a> Restore<'a> {
     }
 
     fn bump(&self, contents: &mut Contents) -> Result<(), RestoreError> {
-        bump_revision(&mut contents.machine, self.request.bump).map_err(|why| self.refuse(why))
+        let amount = self.jump_from(contents.machine.revision())?;
+        bump_revision(&mut contents.machine, amount).map_err(|why| self.refuse(why))
+    }
+
+    fn jump_from(&self, revision: Revision) -> Result<u64, RestoreError> {
+        self.request.jump.amount(revision).map_err(|why| self.refuse(why))
     }
 
     fn refuse(&self, why: String) -> RestoreError {

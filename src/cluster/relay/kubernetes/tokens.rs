@@ -17,9 +17,9 @@ use crate::client::Client;
 use crate::faults::Claim;
 use kvraft_chaos::FaultId;
 use kvraft_chaos::client::ClientFaultKind;
+use kvraft_config::steady_clock::steady_millis;
 use kvraft_control::relay::API_SERVER;
 use kvraft_kube_apiserver::{TOKEN_OVERLAP, Token};
-use kvraft_text::unix_millis;
 
 const SCHEME: &str = "Bearer ";
 
@@ -60,5 +60,5 @@ fn rotate(client: Rc<Client>, mut claim: Claim) {
 /// the fault was healed before, because the client has then had no chance to read the new token.
 async fn has_expired(claim: &Claim, overlap: Duration) -> bool {
     timeout(overlap, claim.active.until_off()).await.is_err()
-        || claim.active.fault.until_millis.is_some_and(|until| until <= unix_millis())
+        || claim.active.fault.until_millis.is_some_and(|until| until <= steady_millis())
 }

@@ -9,7 +9,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 
-use super::{BackupError, io_error};
+use super::{BackupError, identity_in_backups, io_error};
 use crate::core_choice::hard_state_format;
 use crate::offline_log;
 use kvraft_config::ClusterDirectory;
@@ -60,7 +60,9 @@ impl LogState {
         let (index, term) = (summary.last_index, summary.last_term);
         let mark = SnapshotMetadata { index, term, configuration: summary.configuration };
         let machine = offline_log::replay(scratch, identity)?;
-        Ok(LogState { cluster: identity.cluster, mark, machine })
+        // In a local cluster, the path is `<cluster>/nodes/<id>/log`.
+        let cluster = identity_in_backups(identity.cluster, &log.join("../../.."));
+        Ok(LogState { cluster, mark, machine })
     }
 
     /// Passes the bytes of the snapshot to `write`, and returns their number.

@@ -85,7 +85,6 @@ pub(crate) enum ClusterEvent<'a> {
     },
     MachineRestarted,
     /// The directory is a copy of a cluster that was not down.
-    CopiedInUse,
     SupervisorStarted {
         pid: u32,
     },
@@ -170,7 +169,7 @@ impl ClusterEvent<'_> {
             Self::CertificatesRestored(_) => EventKind::FileRestored,
             Self::PortChanged(_) => EventKind::PortChanged,
             Self::ClientPortTaken { .. } => EventKind::PortChanged,
-            Self::MachineRestarted | Self::CopiedInUse => EventKind::StaleState,
+            Self::MachineRestarted => EventKind::StaleState,
             Self::SupervisorStarted { .. } => EventKind::SupervisorStarted,
             Self::SupervisorReplaced { .. } => EventKind::SupervisorReplaced,
             Self::SupervisorStopped { .. } => EventKind::SupervisorStopped,

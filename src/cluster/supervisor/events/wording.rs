@@ -102,7 +102,6 @@ impl fmt::Display for ClusterEvent<'_> {
             Self::MachineRestarted => {
                 write!(f, "the machine was restarted: all processes are gone")
             }
-            Self::CopiedInUse => f.write_str(kvraft_config::in_use::COPY_WARNING),
             Self::SupervisorStarted { pid } => write!(f, "pid {pid}"),
             Self::SupervisorReplaced { running_nodes } => {
                 write!(f, "found {running_nodes} nodes running")

@@ -11,7 +11,8 @@ use super::{
 };
 use crate::directory_lock::lock;
 use crate::leak_check::{self, LeakReport};
-use crate::relay_process;
+use crate::state::StateFile;
+use crate::{relay_process, rescue};
 use kvraft_config::{ClusterDirectory, Supervision};
 use kvraft_control::Stopped;
 use kvraft_process::{Process, Signal};
@@ -134,6 +135,10 @@ pub fn remove(directory: &ClusterDirectory) -> Result<Vec<PathBuf>, LaunchError>
     let _lock = lock(directory).map_err(|_| LaunchError::StillRunning { name: name.clone() })?;
     if has_nodes(directory).unwrap_or(false) {
         return Err(LaunchError::StillRunning { name });
+    }
+    if let Ok(Some(state)) = StateFile::read(directory) {
+        // A supervisor that was killed has left this directory.
+        let _ = rescue::remove_unused(directory, state.cluster);
     }
     let path = directory.path();
     // `cluster.toml` is removed last. If the removal fails halfway, it can be repeated.

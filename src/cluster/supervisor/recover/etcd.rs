@@ -5,7 +5,7 @@
 //! So unlike in kvraft, acknowledged writes may be lost even if a survivor has their entries, and
 //! the best survivor is the one with the highest commit index.
 //!
-//! The recovery only marks the survivor. Its sidecar passes the flag at each start until the member
+//! The recovery marks the survivor. Its sidecar passes the flag at each start until the member
 //! leads alone, so `cluster up` finishes a recovery that was interrupted.
 
 use std::collections::BTreeSet;
@@ -13,15 +13,18 @@ use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 
+use super::standalone::exchange;
 use super::{
     Comparison, NewerLog, QUORUM_SURVIVES, RecoverError, RecoveryPlan, RecoveryResult, Survivor,
-    back_up, io_error, lock_stopped, record_event, refused, retire,
+    back_up, copy_directory, finish, io_error, is_outdated, lock_stopped, refused, retire,
 };
 use crate::state::StateFile;
 use kvraft_config::etcd::{
     data_directory, database_file, force_new_cluster_file, has_log, log_directory, voters_file,
 };
-use kvraft_config::{ClusterConfig, ClusterDirectory, LockedFile, NodeDirectory, replace_file};
+use kvraft_config::{
+    ClusterConfig, ClusterDirectory, LockedFile, Member, NodeDirectory, replace_file,
+};
 use kvraft_consensus::FaultModel;
 use kvraft_etcd_snapshot::applied_index;
 use kvraft_etcd_snapshot::wal::{LogEnd, read_end};
@@ -67,7 +70,8 @@ pub fn plan(
     let voters = noted_voters(&directory.node(chosen)).unwrap_or_else(|| nodes.clone());
     let mut missing = voters.clone();
     missing.retain(|voter| usable().all(|(id, _)| id != *voter));
-    if config.fault_model().is_quorum(voters.len() - missing.len(), voters.len()) {
+    let is_outdated = is_outdated(directory, &state, from);
+    if config.fault_model().is_quorum(voters.len() - missing.len(), voters.len()) && !is_outdated {
         return refused(QUORUM_SURVIVES);
     }
     let mut plan = RecoveryPlan {
@@ -81,7 +85,8 @@ pub fn plan(
         index: best.committed.next(),
         acknowledged_may_be_lost: true,
     };
-    let comparison = compare(&mut plan, &best, directory, &state);
+    let mut comparison = compare(&mut plan, &best, directory, &state);
+    comparison.has_quorum &= !is_outdated;
     Ok((ForcedRecovery { plan, directory: directory.clone(), state, _lock: lock }, comparison))
 }
 
@@ -171,15 +176,30 @@ fn survivor(node: NodeId, log: &Result<LogEnd, Unusable>, best: &LogEnd) -> Surv
 }
 
 impl ForcedRecovery {
-    /// Carries out the plan. Afterwards the cluster is down, and its next start forces it.
-    pub fn carry_out(mut self) -> Result<RecoveryResult, RecoverError> {
+    pub fn survivor(&self) -> Member {
+        let id = self.plan.chosen;
+        Member { id, address: self.state.nodes[&id].peer.clone() }
+    }
+
+    /// Copies the survivor's data directory to `to`.
+    pub fn copy_survivor(&self, to: &Path) -> Result<(), RecoverError> {
+        copy_directory(&data_directory(self.directory.node(self.plan.chosen).path()), to)
+    }
+
+    /// Carries out the plan. Afterwards the cluster is down, and its next start forces it. The
+    /// survivor's data directory changes places with the `replacement`, if there is one.
+    pub fn carry_out(mut self, replacement: Option<&Path>) -> Result<RecoveryResult, RecoverError> {
         let survivor = self.directory.node(self.plan.chosen);
-        let backup = back_up(&self.directory, &data_directory(survivor.path()))?;
+        let data = data_directory(survivor.path());
+        let backup = back_up(&self.directory, &data)?;
         retire(&self.directory, &mut self.state, &self.plan.retired)?;
-        // This must be the last step, or the old majority could start beside the new cluster.
+        // This must follow the retirement, or the old majority could start beside the new cluster.
+        if let Some(new) = replacement {
+            exchange(new, &data).map_err(|error| io_error("replace", &data, error))?;
+        }
         let mark = force_new_cluster_file(survivor.path());
         replace_file(&mark, b"").map_err(|error| io_error("write", &mark, error))?;
-        record_event(&self.directory, &self.plan);
+        finish(&self.directory, &mut self.state, &self.plan)?;
         Ok(RecoveryResult { backup, index: self.plan.index })
     }
 }

@@ -27,6 +27,7 @@ use kvraft_hosts::generation::GenerationRecord;
 use kvraft_hosts::replacement::{
     Refusal, check_command, check_log_is_newest, check_quorum_is_lost,
 };
+use kvraft_hosts::revision_jump::RevisionJump;
 use kvraft_storage::file_disk::rescue::staging_directory;
 use kvraft_storage::{Identity, LogOptions};
 use kvraft_text::unix_millis;
@@ -41,7 +42,7 @@ pub struct HostRecovery {
     mark: SnapshotMetadata,
     /// Last entry of the survivor's log.
     end: (Term, LogIndex),
-    bump: u64,
+    jump: RevisionJump,
     /// Record of the new log.
     record: GenerationRecord,
     /// Addresses of the other members in the survivor's log.
@@ -55,8 +56,7 @@ pub struct HostRecovery {
 pub struct HostChanges<'a> {
     /// New entry of the node in its peers.
     pub host: Option<&'a HostPort>,
-    /// Jump of the revision.
-    pub bump: u64,
+    pub jump: RevisionJump,
     /// True if the recovery may replace the data of hosts that answer.
     pub is_forced: bool,
 }
@@ -65,7 +65,7 @@ pub struct HostChanges<'a> {
 pub fn plan_host(
     log: &Path,
     identity: Identity,
-    HostChanges { host, bump, is_forced }: HostChanges<'_>,
+    HostChanges { host, jump, is_forced }: HostChanges<'_>,
 ) -> Result<HostRecovery, RecoverError> {
     let summary = offline_log::inspect(log, identity, hard_state_format())?;
     let (node, mut nodes) = (identity.node, summary.configuration.addresses.clone());
@@ -77,7 +77,7 @@ pub fn plan_host(
         json_file::read(&path).map_err(|error| io_error("read", &path, error))?;
     let before = &summary.configuration;
     let is_alone = before.voters == [node].into() && before.outgoing.is_empty();
-    if is_alone && host.is_none() && bump == 0 && !is_forced {
+    if is_alone && host.is_none() && jump == RevisionJump::None && !is_forced {
         return refused(format!("node {node} is the only voter already: just start it"));
     }
     let old_host = HostPort::of_member(&nodes[&node]);
@@ -98,7 +98,7 @@ pub fn plan_host(
     let model = Algorithm::default().fault_model();
     let (plan, configuration) = derive_plan(&[(node, Ok(summary))], &nodes, (false, true), model)?;
     let mark = SnapshotMetadata { index: plan.index, term: plan.term, configuration };
-    Ok(HostRecovery { plan, log: log.to_owned(), identity, mark, end, bump, record, others, moves })
+    Ok(HostRecovery { plan, log: log.to_owned(), identity, mark, end, jump, record, others, moves })
 }
 
 /// Nodes that a command must ask before it carries out a recovery.
@@ -180,8 +180,8 @@ impl HostRecovery {
         if self.has_fixed_cluster() {
             copy_directory(&log, &backup).inspect_err(|_| drop(fs::remove_dir_all(&backup)))?;
             sync_with_parent(&backup)?;
-            let HostRecovery { identity, mark, bump, .. } = self;
-            offline_log::recover_in_place(&log, identity, hard_state_format(), mark, bump)?;
+            let HostRecovery { identity, mark, jump, .. } = self;
+            offline_log::recover_in_place(&log, identity, hard_state_format(), mark, jump)?;
         } else {
             self.write_next_generation(&backup)
                 .inspect_err(|_| drop(fs::remove_dir_all(&backup)))?;
@@ -198,10 +198,10 @@ impl HostRecovery {
     }
 
     fn write_next_generation(&self, to: &Path) -> Result<(), RecoverError> {
-        let HostRecovery { log, identity, mark, bump, record, .. } = self;
+        let HostRecovery { log, identity, mark, jump, record, .. } = self;
         let permitted = fs::metadata(log).and_then(|it| fs::set_permissions(to, it.permissions()));
         permitted.map_err(|error| io_error("protect", to, error))?;
-        let mut parts = offline_log::recovered_state(log, *identity, mark, *bump)?.snapshot();
+        let mut parts = offline_log::recovered_state(log, *identity, mark, *jump)?.snapshot();
         let next = Identity { cluster: new_cluster_id(), ..*identity };
         let (format, segment_bytes) = (hard_state_format(), LogOptions::default().segment_bytes);
         offline_log::seed(to, next, format, segment_bytes, mark, &mut || Ok(parts.next()))?;
@@ -211,7 +211,7 @@ impl HostRecovery {
 }
 
 /// Swaps two directories, atomically if the file system can.
-fn exchange(new: &Path, log: &Path) -> io::Result<()> {
+pub(super) fn exchange(new: &Path, log: &Path) -> io::Result<()> {
     if renameat_with(CWD, new, CWD, log, RenameFlags::EXCHANGE).is_ok() {
         return Ok(());
     }

@@ -15,6 +15,7 @@ use kvraft_hosts::offline::OfflineLog;
 use kvraft_hosts::replacement::{
     Refusal, check_command, check_log_is_newest, check_quorum_is_lost,
 };
+use kvraft_hosts::revision_jump::RevisionJump;
 use kvraft_known_bugs::HostBug;
 use kvraft_kv::StateMachine;
 use kvraft_kv::revision_bump::bump_revision;
@@ -176,7 +177,8 @@ impl<C: SimulatedCore> World<C> {
         if !may_proceed {
             return Ok(None);
         }
-        let machine = self.bumped(log.recovered_state(&mark, 0).expect("it is intact"));
+        let machine =
+            self.bumped(log.recovered_state(&mark, RevisionJump::None).expect("it is intact"));
         let (cluster, record) = match self.bugs.is(HostBug::RecoveryKeepsId) {
             true => (Some(identity.cluster), record),
             false => (None, next),

@@ -212,7 +212,7 @@ impl Shared {
 
     fn injected_fault(&self, planned: &PlannedFault, fault: &Fault) -> InjectedFault {
         let trial_nanos =
-            |unix: u64| unix.saturating_sub(self.history_handle.began_unix_millis()) * 1_000_000;
+            |unix: u64| unix.saturating_sub(self.history_handle.began_on_calendar()) * 1_000_000;
         let ends = planned.lasts.as_millis() as u64 + fault.since_millis;
         InjectedFault {
             kind: planned.kind.to_owned(),

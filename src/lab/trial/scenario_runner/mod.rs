@@ -355,7 +355,7 @@ impl LiveScenarioRunner {
     }
 
     fn unix_millis(&self) -> u64 {
-        self.history_handle.began_unix_millis() + self.history_handle.now() / 1_000_000
+        self.history_handle.began_on_calendar() + self.history_handle.now() / 1_000_000
     }
 
     /// Records the fault that step `index` has injected.
@@ -398,7 +398,7 @@ impl LiveScenarioRunner {
         }
         let is_new = |fault: &Fault| {
             fault.by == fault_owner(&self.scenario)
-                && fault.since_millis >= self.history_handle.began_unix_millis()
+                && fault.since_millis >= self.history_handle.began_on_calendar()
                 && !self
                     .injected_faults
                     .iter()

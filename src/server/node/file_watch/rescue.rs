@@ -10,7 +10,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::{STDERR_FILE, create_directory};
-use kvraft_config::{rescue_directory, rescued_files};
+use kvraft_config::{NodeConfig, rescue_directory, rescued_files};
 use kvraft_storage::file_disk::rescue::{install, mark_end, move_markers};
 use kvraft_storage::file_disk::watch::{accident_of, set_aside};
 use kvraft_storage::{DiskError, DiskErrorKind, FileDisk, SegmentLog};
@@ -19,18 +19,24 @@ use kvraft_storage::{DiskError, DiskErrorKind, FileDisk, SegmentLog};
 pub(crate) struct Rescue {
     path: PathBuf,
     handle: File,
+    /// Place for the data if the whole cluster is deleted.
+    pub(super) outer: Option<PathBuf>,
 }
 
 impl Rescue {
-    /// Creates the rescue directory of the node in `directory`. Returns `None` if the node belongs
-    /// to no local cluster, or if the disk is full.
-    pub fn prepare(directory: &Path) -> Option<Rescue> {
-        let path = rescue_directory(directory)?;
+    /// Creates the rescue directory of a node. Returns `None` if the node belongs to no
+    /// local cluster, or if the disk is full.
+    pub fn prepare(config: &NodeConfig) -> Option<Rescue> {
+        let path = rescue_directory(&config.directory)?;
         for level in [path.parent()?, &path] {
             // Opening it shows whether it exists.
             let _ = create_directory(level);
         }
-        Some(Rescue { handle: File::open(&path).ok()?, path })
+        Some(Rescue {
+            handle: File::open(&path).ok()?,
+            path,
+            outer: config.outer_rescue_directory(),
+        })
     }
 
     /// Creates the directory that takes the place of the node's. Returns `None` if the rescue

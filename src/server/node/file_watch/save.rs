@@ -8,6 +8,7 @@
 //! | is in its place | that directory |
 //! | is deleted, renamed or replaced | the [rescue directory](super::rescue) |
 //! | has moved with everything around it | the directory at its new path |
+//! | is deleted with its local cluster | a directory that the supervisor has made beside that |
 //! | is deleted with everything around it | nowhere |
 
 use std::fs;
@@ -91,7 +92,8 @@ impl<C: Consensus> FileWatch<C> {
             let saved = rescue.map_err(SaveError::from).and_then(|it| self.save_into(&it, memory));
             return self.conclude(&lost, saved);
         }
-        let advice = match self.present_path() {
+        let outer = self.rescue.as_ref().and_then(|rescue| rescue.outer.clone());
+        let advice = match self.present_path().or(outer.filter(|path| path.exists())) {
             None => {
                 "its data is gone, and a copy on another file system may lack its last writes; if \
                  that was an accident, replace the node or restore a backup"

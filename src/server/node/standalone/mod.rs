@@ -23,7 +23,7 @@ use super::run::{Launch, RunEnd};
 use super::run_options::RunOptions;
 use super::{NodeError, core_choice};
 use host::Host;
-use kvraft_config::in_use;
+use kvraft_config::{in_use, steady_clock};
 use kvraft_hosts::generation::GenerationRecord;
 use kvraft_hosts::review::Verdict;
 use kvraft_node_files::sandbox;
@@ -127,14 +127,19 @@ async fn run_once(
         _ = stopping.wait_for(|it| *it) => return Ok(false),
     };
     let Some(membership) = membership else { return Ok(true) };
+    if !is_new && let Err(copy) = in_use::check(host.data.path()) {
+        return Err(HostError::Refused(format!(
+            "{copy}. Move its `log` away, and this host joins the others as a new member. If no \
+             other host has the data, run `kvctl cluster recover --data {}`",
+            host.data.path().display()
+        )));
+    }
     let config = host.config_of(membership.identity());
     launch.context.set_node(config.node);
     let record = host.data.generation()?;
     let member = Rc::new(Member::new(host.clone(), membership.describe(&record), is_new, stopping));
     let launch = Launch { host: Some(member.hosting()), ..launch };
-    if in_use::was_copied(host.data.path()) {
-        tracing::warn!(target: LOG_TARGET, "{}", in_use::COPY_WARNING);
-    }
+    steady_clock::publish(host.data.path());
     in_use::set(host.data.path());
     let end = core_choice::run_node(config, launch).await?;
     in_use::clear(host.data.path());
