@@ -1,6 +1,5 @@
 //! `kvctl learn`: lessons that step through the consensus core.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use serde_json::json;
