@@ -68,8 +68,8 @@ pub fn record(cluster: &Cluster, id: NodeId) {
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     #[error(
-        "its log is an older copy, which lacks votes and acknowledged writes: put the current files \
-         back, replace the member, or without a quorum run `kvctl cluster recover`"
+        "its log is an older copy, which lacks votes and acknowledged writes: put the current \
+         files back, replace the member, or without a quorum run `kvctl cluster recover`"
     )]
     WentBack,
     #[error("cannot mark its log as an older copy: {0}")]

@@ -367,6 +367,8 @@ impl StateFile {
             &mut PortAllocator::beside(self),
         )?;
         self.nodes.insert(id, record);
+        // The id of a node that the cluster has refused is used again, with a new log.
+        self.reached.remove(&id);
         Ok(id)
     }
 

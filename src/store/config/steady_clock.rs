@@ -2,15 +2,15 @@
 //!
 //! # The problem
 //!
-//! A step of the calendar clock would prolong or shorten a fault. But several processes end the same
-//! fault, and any of them may restart, so a process's own monotonic clock does not do either.
+//! A step of the calendar clock would prolong or shorten a fault. But several processes end the
+//! same fault, and any of them may restart, so a process's own monotonic clock does not do either.
 //!
 //! # The rule
 //!
 //! The steady time is the kernel's time since the boot, plus an origin that makes it equal to the
-//! Unix time until the calendar clock is set. A supervisor or a standalone node [publishes](publish)
-//! its origin in a file, from which its successors and its children [take](follow) it. Times leave
-//! these processes [on the calendar](to_calendar).
+//! Unix time until the calendar clock is set. A supervisor or a standalone node
+//! [publishes](publish) its origin in a file, from which its successors and its children
+//! [take](follow) it. Times leave these processes [on the calendar](to_calendar).
 
 use std::fs;
 use std::path::Path;
