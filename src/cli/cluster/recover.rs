@@ -116,7 +116,7 @@ pub fn job(command: Recover) -> Job {
         return Job::new(Needs::NoCluster, command, run);
     }
     let options: &[&str] = if command.dry_run { &["--dry-run"] } else { &[] };
-    Job::new(Needs::LocalCluster, command, run).instead(move |_, services, _| {
+    Job::new(Needs::LocalCluster, command, run).destructive(true).instead(move |_, services, _| {
         let recover = ["cluster", "recover", "--data", services.data()];
         services.run_kvctl("a survivor", &[&recover, options].concat())
     })
