@@ -218,7 +218,10 @@ impl Client {
                     limit *= 2;
                     "a node did not answer in time".to_owned()
                 }
-                Err(denied) => return Response::Unknown(denied.message),
+                Err(denied) => {
+                    attempts.borrow_mut().last_error.clone_from(&denied.message);
+                    return Response::Unknown(denied.message);
+                }
             };
             attempts.borrow_mut().last_error = why;
             sleep(self.inner.random.around(MAX_BACKOFF)).await;

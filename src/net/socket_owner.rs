@@ -6,11 +6,13 @@
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::{Mutex, PoisonError};
 
-use netlink_packet_core::{NLM_F_REQUEST, NetlinkMessage, NetlinkPayload};
+use netlink_packet_core::{NLM_F_REQUEST, NetlinkBuffer, NetlinkMessage, Parseable};
 use netlink_packet_sock_diag::inet::{
     ExtensionFlags, InetRequest, InetResponseHeader, SocketId, StateFlags,
 };
-use netlink_packet_sock_diag::{AF_INET, AF_INET6, IPPROTO_TCP, SockDiagMessage, TCP_LISTEN};
+use netlink_packet_sock_diag::{
+    AF_INET, AF_INET6, IPPROTO_TCP, SOCK_DIAG_BY_FAMILY, SockDiagMessage, TCP_LISTEN,
+};
 use netlink_sys::Socket;
 use nix::libc::NETLINK_SOCK_DIAG;
 
@@ -59,19 +61,22 @@ fn find(own: SocketAddr, other: SocketAddr) -> Option<InetResponseHeader> {
     request.finalize();
     let mut bytes = vec![0; request.buffer_len()];
     request.serialize(&mut bytes);
-    match NetlinkMessage::deserialize(&ask_kernel(&bytes)?).ok()?.payload {
-        NetlinkPayload::InnerMessage(SockDiagMessage::InetResponse(found)) => Some(found.header),
-        _ => None,
+    let response = ask_kernel(&bytes)?;
+    let response = NetlinkBuffer::new_checked(&response).ok()?;
+    // Any other type is an error, which means that no socket matches.
+    if response.message_type() != SOCK_DIAG_BY_FAMILY {
+        return None;
     }
+    InetResponseHeader::parse(response.payload()).ok()
 }
 
 /// The kernel has answered when `send` returns, so this does not block.
-fn ask_kernel(request: &[u8]) -> Option<Vec<u8>> {
+fn ask_kernel(request: &[u8]) -> Option<[u8; MAX_RESPONSE_BYTES]> {
     let mut kept = KERNEL.lock().unwrap_or_else(PoisonError::into_inner);
     // After an error, the socket is dropped, so that no later request gets this one's response.
     let socket = kept.take().or_else(|| Socket::new(NETLINK_SOCK_DIAG).ok())?;
     socket.send(request, 0).ok()?;
-    let mut response = Vec::with_capacity(MAX_RESPONSE_BYTES);
+    let mut response = [0; MAX_RESPONSE_BYTES];
     socket.recv(&mut response, 0).ok()?;
     *kept = Some(socket);
     Some(response)

@@ -73,6 +73,10 @@ pub unsafe fn run(config: NodeConfig) -> Result<Infallible> {
         clients: bind(config.grpc.context("the node has no port for clients")?)?,
         peers: bind(tcp(&config.peer)?)?,
     };
+    // A killed etcd leaves its sockets behind, and 3.4 does not replace them.
+    for name in [CLIENT_SOCKET, PEER_SOCKET] {
+        ignore_not_found(fs::remove_file(config.directory.join(name)))?;
+    }
     let (mut etcd, (output, pipe)) = (command::etcd(&config, address)?, io::pipe()?);
     let (filter, note) = (SyncFilter::install(), sync_filter_error_file(&config.directory));
     match &filter {

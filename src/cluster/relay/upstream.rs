@@ -26,6 +26,7 @@ use crate::socket_lines::{self, WebSocket};
 use crate::wire::{Codec, Format, Reply};
 use kvraft_grpc::Unvectored;
 use kvraft_grpc::proxy::{CONNECTION_WINDOW, LocalExecutor, STREAM_WINDOW, framed, timed_out};
+use kvraft_net::local_users::LocalUsers;
 use kvraft_net::tls::{Credentials, Protocol};
 
 /// Time after which etcd, with its default settings, answers that a request has timed out.
@@ -52,7 +53,11 @@ impl Target {
     pub async fn dial(&self, protocol: Protocol) -> io::Result<Box<dyn Socket>> {
         let socket = TcpStream::connect(self.address).await?;
         socket.set_nodelay(true)?;
-        let Some(tls) = &self.tls else { return Ok(Box::new(socket)) };
+        let Some(tls) = &self.tls else {
+            let taken = |_| io::Error::other("another user listens at the node's port");
+            LocalUsers::owner().check_server(self.address).map_err(taken)?;
+            return Ok(Box::new(socket));
+        };
         Ok(Box::new(tls.connect(socket, &self.address.ip().to_string(), protocol).await?))
     }
 

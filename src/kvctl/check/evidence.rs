@@ -18,18 +18,20 @@ struct EvidenceOutput<'a> {
     cluster: ClusterId,
     node: Option<NodeId>,
     public_key: Option<&'a String>,
-    keys_from: Option<&'a Path>,
+    keys_from: &'a Path,
     why: String,
 }
 
 pub fn run(global: &Global, path: &Path, keys_from: Option<PathBuf>) -> CommandResult {
     let file = EvidenceFile::read(path)
         .map_err(|error| Failure::usage(format!("cannot read {}: {error}", path.display())))?;
-    let keys_from = keys_from.or_else(|| local_keys(file.public_keys.cluster));
-    let keys = match &keys_from {
-        Some(path) => PublicKeys::read(path).map_err(|it| Failure::usage(it.to_string()))?,
-        None => file.public_keys.clone(),
+    // The keys in the file prove nothing, because anyone can sign two votes with keys of their own.
+    let Some(keys_from) = keys_from.or_else(|| local_keys(file.public_keys.cluster)) else {
+        let why = "cannot check the evidence: its cluster is not on this machine";
+        return Err(Failure::new(Exit::Undecided, why)
+            .next("name that cluster's public-keys.toml with --keys"));
     };
+    let keys = PublicKeys::read(&keys_from).map_err(|error| Failure::usage(error.to_string()))?;
     let checked = file.verify(&keys);
     let node = checked.as_ref().ok().map(|evidence| evidence.culprit());
     let result = EvidenceOutput {
@@ -37,7 +39,7 @@ pub fn run(global: &Global, path: &Path, keys_from: Option<PathBuf>) -> CommandR
         cluster: keys.cluster,
         node,
         public_key: node.and_then(|node| keys.keys.get(&node.to_string())),
-        keys_from: keys_from.as_deref(),
+        keys_from: &keys_from,
         why: checked.map_or_else(|why| why, |evidence| evidence.to_string()),
     };
     match (global.output, node) {
@@ -52,12 +54,6 @@ pub fn run(global: &Global, path: &Path, keys_from: Option<PathBuf>) -> CommandR
                 result.public_key.map_or("", String::as_str)
             ))?;
         }
-    }
-    if node.is_some() && keys_from.is_none() {
-        output::warn(
-            "the public keys come from the evidence itself, so anyone could have made it up: \
-             pass the cluster's public-keys.toml with --keys",
-        );
     }
     Ok(if node.is_some() { 0 } else { Exit::Violated as u8 })
 }

@@ -84,9 +84,9 @@ violations: key (or keys that were checked together), property (linearizability,
 revisions, transactions, leases, locks, watches), story, why, part: process, f, line (of its call),
 ended_line; properties: name, status (held, violated, unknown, not-tested), evidence, detail
 
-With --evidence, the exit code is 0 if the evidence convicts a node, 4 if it does not hold, and 2 if
-a file is malformed. JSON fields: schema_version, verdict (convicted, invalid), cluster, node,
-public_key, keys_from (a file, or null for the evidence itself), why")]
+With --evidence, the exit code is 0 if the evidence convicts a node, 4 if it does not hold, 5
+without the public keys, and 2 if a file is malformed. JSON fields: schema_version, verdict
+(convicted, invalid), cluster, node, public_key, keys_from, why")]
 pub struct Check {
     /// History to check; `-` reads standard input
     #[arg(value_name = "HISTORY")]
@@ -95,7 +95,7 @@ pub struct Check {
     #[arg(long, conflicts_with = "junit")]
     pub evidence: bool,
     /// Public keys for --evidence [default: those of the cluster on this machine that the evidence
-    /// names, else those in the evidence]
+    /// names]
     #[arg(long, value_name = "FILE", requires = "evidence")]
     pub keys: Option<PathBuf>,
     /// Time limit for reading and checking; keys that are not checked by then are unknown

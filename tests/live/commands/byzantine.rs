@@ -19,7 +19,7 @@ fn a_liar_is_convicted_and_the_evidence_holds_without_the_cluster() {
     let elsewhere = Home::new();
     let checked = elsewhere.json(&["check", "--evidence", &file, "--keys", &keys]);
     assert_eq!((&checked["verdict"], &checked["node"]), (&json!("convicted"), &json!(3)));
-    assert!(elsewhere.run(&["check", "--evidence", &file]).err.contains("made it up"));
+    elsewhere.fails(5, &["check", "--evidence", &file], "public-keys.toml with --keys");
     assert_eq!(cluster.run(&["check", "--evidence", &file]).err, "", "this home has the keys");
 
     let real: Value = serde_json::from_str(&fs::read_to_string(&file).unwrap()).unwrap();

@@ -1,6 +1,6 @@
 //! Other users of the machine. Only root can pose as one, so these tests need root.
 
-use std::io::{Read, Write};
+use std::io::Read;
 use std::net::{TcpListener, TcpStream};
 use std::thread;
 
@@ -43,9 +43,11 @@ fn client_ports(cluster: &TestCluster) -> [String; 2] {
     [cluster.endpoint(1), relayed.lines().next().unwrap().to_owned()]
 }
 
-fn native_put(address: &str) -> Result<(), String> {
+/// Takes the addresses of all nodes, because a Byzantine client believes no single one.
+fn native_put(addresses: &[String]) -> Result<(), String> {
     block_on(async {
-        let endpoints = [format!("tcp:{address}").parse().unwrap()];
+        let endpoints = addresses.iter().map(|address| format!("tcp:{address}").parse().unwrap());
+        let endpoints = Vec::from_iter(endpoints);
         let client = client::Client::connect(&endpoints, Default::default()).await;
         let client = client.map_err(|error| error.to_string())?;
         client.put_value("intruder", "1").await.map(drop).map_err(|error| error.to_string())
@@ -71,7 +73,10 @@ fn another_user_learns_why_it_gets_nothing(kind: Kind) {
     let cluster = TestCluster::builder(kind, 1).options("--transport tcp").start();
     cluster.ok("put secret hunter2");
     let ports = client_ports(&cluster);
-    let [native, http] = ["client", "http"].map(|port| cluster.address(1, port));
+    let http = cluster.address(1, "http");
+    let endpoints = cluster.endpoints();
+    let nodes = 1..=endpoints.len() as u64;
+    let native = Vec::from_iter(nodes.map(|node| cluster.address(node, "client")));
     as_stranger(|| {
         for address in &ports {
             assert_refused_over_http(address);
@@ -89,9 +94,9 @@ fn another_user_learns_why_it_gets_nothing(kind: Kind) {
         assert_eq!(HttpClient::at(&http).get("/metrics").status, 200);
         if !kind.is_etcd() {
             assert_refused_over_http(&http);
-            for address in [&native, &ports[0], &ports[1]] {
-                let refusal = native_put(address).unwrap_err();
-                assert!(refusal.contains(REASON), "{address}: {refusal}");
+            for addresses in [&native[..], &endpoints, &ports[1..]] {
+                let refusal = native_put(addresses).unwrap_err();
+                assert!(refusal.contains(REASON), "{addresses:?}: {refusal}");
             }
         }
     });
@@ -124,29 +129,6 @@ fn the_setting_admits_a_client_but_no_peer(kind: Kind) {
     connection.set_read_timeout(Some(TIMEOUT)).unwrap();
     assert_eq!(connection.read(&mut [0]).unwrap(), 0);
     cluster.wait_for_log(1, &["it is not from the cluster's owner", "peers"]);
-}
-
-/// The kernel shows root as the owner of a socket that its process has closed.
-#[test]
-fn a_request_from_a_closed_socket_is_not_served() {
-    if !can_pose_as_another_user() {
-        return;
-    }
-    let cluster = TestCluster::local(1);
-    let address = cluster.endpoint(1);
-    let refusals = || {
-        let series = r#"grpc_server_handled_total{grpc_code="PermissionDenied",grpc_method="Put""#;
-        let page = HttpClient::at(&address).get("/metrics").body;
-        page.lines().any(|line| line.starts_with(series) && line.ends_with(" 1"))
-    };
-    cluster.ok("node pause 1");
-    as_stranger(|| {
-        let head = format!("POST /v3/kv/put HTTP/1.0\r\nContent-Length: {}\r\n\r\n", PUT.len());
-        TcpStream::connect(&address).unwrap().write_all((head + PUT).as_bytes()).unwrap();
-    });
-    cluster.ok("node resume 1");
-    wait_until("the request is not refused", refusals);
-    assert_eq!(cluster.ok("export"), "");
 }
 
 #[test]

@@ -27,6 +27,7 @@ use kvraft_config::{ClusterConfig, ClusterDirectory, Home};
 use kvraft_consensus::Algorithm;
 use kvraft_control::ClusterStatus;
 use kvraft_evidence::evidence_file;
+use kvraft_evidence::keys::public_keys_file;
 use kvraft_scenario::Scenario;
 use kvraft_scenario::lint::{check_cluster, check_leaderless};
 use kvraft_supervisor::engine::Feature;
@@ -208,15 +209,19 @@ async fn run_on_new_cluster(
     .await
 }
 
-/// Copies the evidence against liars beside the report, because a temporary cluster is deleted.
+/// Copies the evidence against liars and the public keys beside the report, because a temporary
+/// cluster is deleted.
 fn keep_evidence(status: &ClusterStatus, files: &OutputFiles) -> Result<(), Failure> {
+    let copy = |from: PathBuf, to: PathBuf| {
+        let copied = std::fs::copy(from, &to);
+        copied.map_err(|error| Failure::failed(format!("cannot write {}: {error}", to.display())))
+    };
     for node in status.nodes.iter().map(|it| it.node) {
-        let from = evidence_file(&status.directory, node);
-        if from.exists() {
-            let to = evidence_copy(&files.report, node);
-            std::fs::copy(&from, &to).map_err(|error| {
-                Failure::failed(format!("cannot write {}: {error}", to.display()))
-            })?;
+        let evidence = evidence_file(&status.directory, node);
+        if evidence.exists() {
+            copy(evidence, evidence_copy(&files.report, node))?;
+            let keys = public_keys_file(&status.directory);
+            copy(keys, files.report.with_extension("public-keys.toml"))?;
         }
     }
     Ok(())

@@ -132,7 +132,6 @@ fn all_values(config: &ClusterConfig, requests: RequestSettings) -> Value {
     values["clients"]["allowed_origins"] = json!(clients.allowed_origins);
     values["clients"]["allowed_hosts"] = json!(clients.allowed_hosts);
     values["clients"]["allowed_local_users"] = json!(clients.allowed_local_users);
-    values["clients"]["allowed_local_users"] = json!(clients.allowed_local_users);
     values["clients"]["tokens"] = serde_json::to_value(&clients.tokens).unwrap_or_default();
     values["clients"]["audit"] = json!(clients.audit);
     values
