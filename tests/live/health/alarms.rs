@@ -122,6 +122,10 @@ fn assert_differing_states_are_named(cluster: &TestCluster, key: &str) {
             if options.is_empty() { *named == alone } else { named.len() == alone.len() }
         });
     }
+    let doctor = cluster.run("doctor -o json");
+    let report: Value = serde_json::from_str(&doctor.out).unwrap();
+    let check = report["checks"].as_array().unwrap().iter().find(|it| it["name"] == "cluster");
+    assert_eq!((doctor.code, &check.unwrap()["verdict"]), (1, &Value::from("fail")), "{report:#}");
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! The backup of a running kvraft, through the control socket of one node.
 
+use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use super::{BackupRequest, Destination, Fetched, from_log};
 use crate::error::SaveError;
 use crate::{Activity, ClusterHandle, HandleError, Selection};
 use kvraft_client::Options;
+use kvraft_config::Home;
 use kvraft_control::{
     ClusterStatus, ControlError, NodeClient, NodeState, NodeStatus, SnapshotDescription, State,
     SupervisorClient,
@@ -17,6 +19,7 @@ use kvraft_kv::Query;
 use kvraft_protocol::{AdminRequest, AdminResult, Consistency};
 use kvraft_storage::snapshot_format::{Item, SnapshotEncoder};
 use kvraft_supervisor::backup::{SnapshotVerifier, identity_in_backups};
+use kvraft_supervisor::launch::has_endpoint;
 use kvraft_types::{ClusterId, NodeId, Revision};
 
 /// Interval between checks of a node that has not applied enough yet.
@@ -71,9 +74,19 @@ pub async fn fetch(
     }
     drop(progress);
     let ClusterStatus { cluster: id, directory, .. } = supervisor.status().await?;
-    let identity = identity_in_backups(id, &directory);
+    let identity = identity_in_backups(id, &local_directory(cluster).unwrap_or(directory));
     let snapshot = copy(cluster, &client, &status, identity, destination).await?;
     Ok(Fetched { node, revision: newest.unwrap_or(status.revision), snapshot })
+}
+
+/// Returns the directory of the local cluster that the selected endpoints belong to, if any.
+fn local_directory(cluster: &ClusterHandle) -> Option<PathBuf> {
+    cluster.attachment()?;
+    let endpoints = &cluster.selection.endpoints;
+    let clusters = Home::from_environment().ok()?.list().ok()?;
+    let mut directories = clusters.into_iter().map(|(_, directory)| directory);
+    let found = directories.find(|at| endpoints.iter().any(|endpoint| has_endpoint(at, endpoint)));
+    Some(found?.path().to_owned())
 }
 
 /// Reads the revision that the file must contain.
