@@ -78,7 +78,7 @@ Examples:
   kvctl verify --duration 5m --seed 7 --report report.html --history history.jsonl
   kvctl verify --faults partition,kill,disk --workloads cas --clients 20
   kvctl verify --faults all --yes               also compact, defragment and change the members
-  kvctl verify --faults all --yes --accept all  on an etcd: fail only for what is not a known bug
+  kvctl verify --faults all --yes --accept all   on an etcd: fail only for an unknown bug
   kvctl verify --faults none --rate 5000 -o json
   kvctl verify --faults none                    judge the faults that you inject meanwhile
   kvctl verify --up --durability none --open    on a temporary cluster that loses writes

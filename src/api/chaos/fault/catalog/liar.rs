@@ -27,7 +27,7 @@ pub(super) static DESCRIPTION: FaultDescription = FaultDescription {
                 Both outlast the fault, so it needs --yes unless the cluster is temporary.",
         examples: "\
   kvctl chaos liar 3 --equivocate --yes
-  kvctl chaos liar 3 --deceive-clients --yes  then compare: kvctl get k; kvctl get k --node 3
+  kvctl chaos liar 3 --deceive-clients --yes   then compare: kvctl get k; kvctl get k --node 3
   kvctl chaos liar 4 --all --for 1m --yes",
         arguments: &[
             NODES,
