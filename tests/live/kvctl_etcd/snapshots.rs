@@ -85,7 +85,7 @@ fn a_restored_cluster_answers_like_its_etcd() {
     assert!(
         restore(&home, &snapshot, &format!("{encrypted} --quota 64KiB"), 1).contains("--quota")
     );
-    restore(&home, &snapshot, &format!("{encrypted} -n 1"), 0);
+    restore(&home, &snapshot, &format!("{encrypted} -n 1 --keep-revisions"), 0);
     for revision in 71..=74 {
         let line = format!("get k/ --prefix --rev {revision}");
         assert_eq!(home.ok(&line), cluster.ok(&line));

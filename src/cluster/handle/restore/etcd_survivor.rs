@@ -7,9 +7,11 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
+use std::time::Duration;
 
 use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt, BufReader};
+use tokio::time::timeout;
 
 use super::etcd_tool::{EtcdRestore, RestoreTool, SnapshotFile, command};
 use crate::error::RecoveryError;
@@ -36,7 +38,10 @@ const REPLAY_FLAGS: [&str; 7] = [
 ];
 
 /// Message that etcd logs once it has applied its log.
-const READY: &str = "ready to serve client requests";
+const READY: &str = "published local member to cluster through raft";
+
+/// Time for that. A survivor has few entries that its database lacks.
+const REPLAY_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub struct RaisedSurvivor {
     /// Data directory that takes the place of the survivor's.
@@ -58,7 +63,8 @@ pub async fn raise_survivor(
     let raise = async {
         let scratch = TempDir::with_prefix_in(".recovering-", directory.path())?;
         recovery.copy_survivor(&data_directory(scratch.path())).map_err(io::Error::other)?;
-        apply_log(&settings, scratch.path()).await?;
+        let applied = timeout(REPLAY_TIMEOUT, apply_log(&settings, scratch.path())).await;
+        applied.map_err(|_| io::Error::other("etcd has not applied its log in time"))??;
         let snapshot = raised_snapshot(cluster, &database_file(scratch.path()), jump)?;
         let staging = ClusterDirectory::at(scratch.path()).map_err(io::Error::other)?;
         let members = Members { member: vec![recovery.survivor()] };

@@ -86,7 +86,7 @@ fn a_restore_has_the_same_outcome_as_etcdutl() {
         ("flipped", Outcome::NotRestored, "expected sha256"),
         ("cut", Outcome::NotRestored, "snapshot missing hash"),
     ] {
-        let (outcome, output) = restore_with_kvctl(&cluster, &path(name), "");
+        let (outcome, output) = restore_with_kvctl(&cluster, &path(name), "--keep-revisions");
         assert_eq!([outcome, restore_by_hand(&path(name))], [expected; 2], "{}", output.err);
         let file = path(name).canonicalize().unwrap();
         let command = format!("/etcdutl snapshot restore {} --name=node1 ", file.display());
