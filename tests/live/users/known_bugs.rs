@@ -151,7 +151,7 @@ fn bug_11_rights_survive_a_kill_of_all_nodes_and_a_restore() {
     let copy = HttpClient::at(copy.trim()).with_header("authorization", &token);
     assert!(copy.post("/v3/cluster/member/list", "{}").body.contains(INVALID_TOKEN));
     let said = owner.run("snapshot convert backup.snap etcd.db").err;
-    assert!(said.contains("roles are not converted"), "{said}");
+    assert!(said.contains("its users cannot be converted"), "{said}");
 }
 
 #[test]
