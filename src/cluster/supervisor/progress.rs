@@ -18,23 +18,13 @@ use std::fs::{self, File};
 use std::io;
 use std::path::PathBuf;
 
-use serde::{Deserialize, Serialize};
-
 use crate::cluster::Cluster;
-use crate::state::StateFile;
+use crate::state::{Position, StateFile};
 use kvraft_config::{ClusterDirectory, etcd};
 use kvraft_etcd_snapshot::wal::durable_position;
 use kvraft_storage::required_end::{EndMarker, LogEnd};
 use kvraft_storage::{Identity, ReadOnlyDisk};
 use kvraft_types::NodeId;
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Position {
-    /// Identifies the member of etcd. A node that is added again is another one, with a new log.
-    member: u32,
-    segment: u64,
-    offset: u64,
-}
 
 /// Returns `None` if the node's files do not show a position.
 fn read(state: &StateFile, directory: &ClusterDirectory, id: NodeId) -> Option<Position> {

@@ -13,7 +13,6 @@ use std::{fs, io};
 use serde::{Deserialize, Serialize};
 
 use super::fault_ledger::{ChaosState, ClientState};
-use super::progress::Position;
 use kvraft_ca as certificates;
 use kvraft_config::{
     Address, ClusterConfig, ClusterDirectory, Member, Members, NodeConfig, NodeDirectory, NodeTls,
@@ -26,8 +25,10 @@ use kvraft_process::port_holder::is_taken;
 use kvraft_types::{ClusterId, NodeId};
 
 mod port_allocator;
+mod position;
 
 pub(super) use port_allocator::{PortAllocator, PortChange, addresses_in};
+pub(super) use position::Position;
 
 /// Version of the file format.
 pub(super) const VERSION: u32 = 1;

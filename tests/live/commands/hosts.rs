@@ -122,6 +122,18 @@ fn a_recovered_host_joins_a_majority_that_has_returned() {
 }
 
 #[test]
+fn hosts_that_restore_one_backup_at_different_times_form_one_cluster_at_a_higher_revision() {
+    let mut cluster = cluster_with_backup();
+    let put = |cluster: &TestCluster| cluster.json("put k lost")["revision"].as_u64().unwrap();
+    let lost = put(&cluster);
+    wipe(&mut cluster, &[1, 2, 3]);
+    (1..=3).for_each(|host| assert_says(restore(&cluster, host, ""), 0, "jumps ahead"));
+    start(&mut cluster, &[1, 2, 3]);
+    wait_for_value(&cluster, &[1, 2, 3], "old");
+    assert!(put(&cluster) > lost);
+}
+
+#[test]
 fn a_restore_replaces_a_serving_majority_only_with_force() {
     let mut cluster = cluster_with_backup();
     cluster.at(1).eventually_ok("put k new");
