@@ -29,8 +29,8 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 ///
 /// etcdctl and most clients read ETCDCTL_ENDPOINTS, the addresses at which the nodes serve etcd's
 /// API. With TLS, they also get the authority, and the certificate and key of the client that
-/// --user names, by default `root`. Learners are left out, because they refuse most requests. If the
-/// cluster has an API server of Kubernetes, --client also prints the KUBECONFIG of that client.
+/// --user names, by default `root`. Learners are left out, because they refuse most requests. If
+/// the cluster has an API server of Kubernetes, --client also prints the KUBECONFIG of that client.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:

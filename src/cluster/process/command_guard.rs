@@ -16,6 +16,7 @@ use std::{env, io};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
+use crate::inherited::MARKS_VARIABLE;
 use crate::spawn::program;
 use crate::{Identity, Process, Signal, descendants, inherited};
 
@@ -27,9 +28,6 @@ const KILL_ROUNDS: usize = 10;
 
 /// Wait for the processes of one round. Those of another user never end.
 const KILL_TIMEOUT: Duration = Duration::from_millis(100);
-
-/// Variable with one word for each `kvctl` around a process.
-pub(crate) const MARKS_VARIABLE: &str = "KVRAFT_WRAPPERS";
 
 #[derive(Serialize, Deserialize)]
 struct Guarded {

@@ -23,6 +23,9 @@ use std::sync::OnceLock;
 use nix::libc;
 use nix::sys::signal::{SigSet, Signal};
 
+/// Variable with one word for each `kvctl` around a process.
+pub(crate) const MARKS_VARIABLE: &str = "KVRAFT_WRAPPERS";
+
 /// Credentials of kvctl and etcdctl. No server needs them.
 const SECRETS: [&str; 5] = [
     "KVRAFT_USER",
@@ -67,7 +70,7 @@ pub fn clean(command: &mut Command) -> io::Result<&mut Command> {
         command.env_remove(name);
     }
     // A cluster outlives a wrapped command that has started it.
-    command.env_remove(crate::command_guard::MARKS_VARIABLE);
+    command.env_remove(MARKS_VARIABLE);
     let names = fs::read_dir("/proc/self/fd")?.flatten().map(|entry| entry.file_name());
     let open: Vec<RawFd> = names.filter_map(|name| name.to_str()?.parse().ok()).collect();
     let prepare = move || {

@@ -80,8 +80,8 @@ impl NodeSecurity {
     }
 }
 
-/// True if the node serves [only its owner](kvraft_net::local_users). Other nodes serve the network,
-/// with TLS unless their operator has chosen otherwise.
+/// True if the node serves [only its owner](kvraft_net::local_users). Other nodes serve the
+/// network, with TLS unless their operator has chosen otherwise.
 pub fn is_of_local_cluster(config: &NodeConfig, is_standalone: bool) -> bool {
     !is_standalone && is_local(&config.peer)
 }

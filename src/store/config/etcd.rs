@@ -9,6 +9,7 @@ use std::process::Command;
 
 use serde::{Deserialize, Serialize};
 
+pub use crate::layout::{CLIENT_SOCKET, PEER_SOCKET};
 use crate::quota::DEFAULT_BYTES;
 use crate::{ClusterConfig, ConfigError, Transport, read_toml};
 use kvraft_advice::quote;
@@ -29,11 +30,6 @@ pub const TOKEN_FILE_PREFIX: &str = ".etcd-token-";
 pub const LAST_FIXED_FLAG: &str = "--metrics=extensive";
 
 pub const FORCE_NEW_CLUSTER_FLAG: &str = "--force-new-cluster";
-
-/// Unix sockets in a node's directory on which etcd listens. etcd 3.4 accepts only names that look
-/// like a host with a port.
-pub const CLIENT_SOCKET: &str = "client.sock:0";
-pub const PEER_SOCKET: &str = "peer.sock:0";
 
 /// Beginnings of the flags that would take a member out of the supervisor's reach.
 const RESERVED_FLAGS: &str = "name data-dir wal-dir listen- advertise- initial-advertise- \

@@ -45,10 +45,14 @@ use std::{fmt, fs, io};
 use serde::{Deserialize, Serialize};
 
 use super::Address;
-use crate::etcd;
 use kvraft_types::NodeId;
 
 pub(crate) mod private;
+
+/// Unix sockets in a node's directory on which a real etcd listens. etcd 3.4 accepts only names
+/// that look like a host with a port.
+pub const CLIENT_SOCKET: &str = "client.sock:0";
+pub const PEER_SOCKET: &str = "peer.sock:0";
 
 /// Name of a cluster. It is used as a directory name, as a metric label and on the command line.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -357,7 +361,7 @@ impl NodeDirectory {
     /// Paths of all sockets that the node may have.
     pub fn sockets(&self) -> Vec<PathBuf> {
         let own = ["peer", "client", "control"].map(|what| self.socket(what));
-        let of_etcd = [etcd::CLIENT_SOCKET, etcd::PEER_SOCKET].map(|name| self.path.join(name));
+        let of_etcd = [CLIENT_SOCKET, PEER_SOCKET].map(|name| self.path.join(name));
         own.into_iter().chain(of_etcd).collect()
     }
 

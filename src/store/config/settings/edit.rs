@@ -11,6 +11,7 @@ use toml_edit::{Array, DocumentMut, Item, Key, Table, TableLike, Value};
 
 use super::{SETTINGS, Setting};
 use crate::file::{edit_distance, read_text};
+use crate::quota::Quota;
 use crate::requests::RequestSettings;
 use crate::{ClusterConfig, ConfigError, LockedFile, SlowMotion, replace_file};
 use kvraft_text::units::{parse_duration, parse_size};
@@ -142,6 +143,10 @@ impl FromStr for Edit {
     fn from_str(text: &str) -> Result<Edit, EditError> {
         let (key, value) = text.split_once('=').ok_or(EditError::NoValue)?;
         let edit = Edit::unset(key)?;
+        // The file accepts a unit such as `Gb`, so that stored settings open.
+        if edit.setting.key == "storage.quota" && value.contains('b') {
+            value.trim().trim_matches(['"', '\'']).parse::<Quota>().map_err(invalid)?;
+        }
         Ok(Edit { value: Some(parse_value(edit.setting, value.trim())), ..edit })
     }
 }
