@@ -259,6 +259,8 @@ fn a_click_makes_a_node_lie_and_the_page_shows_its_conviction() {
     assert_eq!(page.evaluate("document.querySelector('#term-label').textContent"), "view");
     page.click("#node-3");
     page.click("[data-fault=equivocate]");
+    page.until("document.querySelector('#refused[open]')?.textContent.includes('for good')");
+    page.click("#refused-yes");
     page.until("document.querySelector('#node-3').textContent.includes('lying')");
     cluster.convict(3);
     page.until("document.querySelector('#node-3').textContent.includes('convicted')");

@@ -27,7 +27,7 @@ fn the_authority_and_all_certificates_change_under_load_without_an_error() {
     cluster.ok("certs rotate");
     let after = served_serial(&cluster, &grpc);
     assert!(after != before && after == serial_of(&tls_file(&cluster, "node-2/tls.crt")));
-    assert!(cluster.run("certs revoke --replaced").err.contains("is no longer trusted"));
+    assert!(cluster.run("certs revoke --replaced").err.contains("from ca.crt"));
 
     let bench = bench.wait_for_exit();
     assert_eq!((bench.code, bench.err.as_str()), (0, ""));

@@ -84,7 +84,6 @@ pub(crate) enum ClusterEvent<'a> {
         address: SocketAddr,
     },
     MachineRestarted,
-    /// The directory is a copy of a cluster that was not down.
     SupervisorStarted {
         pid: u32,
     },
