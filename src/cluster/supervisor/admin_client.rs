@@ -138,7 +138,7 @@ impl AdminClient {
 
     /// Returns the leader's current status, or `None` if there is no leader.
     pub async fn leader_status(&self) -> Option<NodeStatus> {
-        let id = self.leadership.leader.get()?;
+        let id = self.leadership.current()?;
         let status = self.fetch_status(id, STATUS_TIMEOUT).await.ok()?;
         (status.role == Role::Leader).then_some(status)
     }

@@ -188,7 +188,7 @@ impl Supervisor {
             (record.stay_down, record.given_up) = (false, None);
         }
         self.traffic.close().await;
-        let leader = self.leadership.leader.get();
+        let leader = self.leadership.current();
         self.cluster.record_event(None, ClusterEvent::GoingDown { grace });
         // A start in progress either has its process by now or gives up.
         let ids = self.nodes.ids();

@@ -71,6 +71,11 @@ impl Leadership {
         self.term.set(newest.term);
     }
 
+    /// Returns the leader. A pause counts at once, although only the next poll updates the leader.
+    pub fn current(&self) -> Option<NodeId> {
+        self.leader.get().filter(|id| self.nodes.state_of(*id) != Some(State::Paused))
+    }
+
     /// Returns the maximum wait for a leader.
     pub fn timeout(&self) -> Duration {
         leader_timeout(&self.cluster.config().timings, &self.nodes.election_timeouts())
@@ -78,8 +83,8 @@ impl Leadership {
 
     pub async fn known_leader(&self) -> Result<NodeId, Refusal> {
         let timeout = self.timeout();
-        self.cluster.updates.wait_until(timeout, || self.leader.get().is_some()).await;
-        self.leader.get().ok_or(Refusal::NoLeader { waited: timeout })
+        self.cluster.updates.wait_until(timeout, || self.current().is_some()).await;
+        self.current().ok_or(Refusal::NoLeader { waited: timeout })
     }
 
     /// Records a leader that the regular polling has not seen yet, so that the next request for the
@@ -94,7 +99,7 @@ impl Leadership {
         let all = self.nodes.ids();
         let newest = self.nodes.reports().max_by_key(|report| (report.term, report.commit_index));
         let voters = newest.map_or_else(|| all.clone(), |it| it.voters.iter().copied().collect());
-        ClusterView { all, voters, leader: self.leader.get(), standing: self.progress() }
+        ClusterView { all, voters, leader: self.current(), standing: self.progress() }
     }
 
     /// Returns the latest known term, leader and commit index.

@@ -54,7 +54,7 @@ impl Supervisor {
             durability: self.cluster.config().durability,
             supervisor_pid: std::process::id(),
             http_address: state.http,
-            leader: self.leadership.leader.get(),
+            leader: self.leadership.current(),
             term: self.leadership.term.get(),
             ready: false,
             foreground: self.foreground,

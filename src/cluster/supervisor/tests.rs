@@ -66,6 +66,7 @@ fn the_responding_leader_of_the_latest_term_leads() {
     }
     assert_eq!((part.leader.get(), part.term.get()), (Some(NodeId(1)), Term(5)));
     part.nodes.transition(NodeId(1), |node, _| node.seen_paused());
+    assert_eq!([part.current(), part.view().leader], [None; 2]);
     part.update_leader();
-    assert_eq!(part.leader.get(), Some(NodeId(2)));
+    assert_eq!(part.current(), Some(NodeId(2)));
 }
