@@ -101,12 +101,18 @@ fn a_watch_fails_over_from_a_stalled_server() {
     let second = Proxy::to(&cluster.endpoint(1));
     block_on(async {
         let mut watcher = client(&[&first.address, &second.address]).watch(everything(None));
-        wait_until_established(&mut watcher).await;
-        first.stall();
+        // On a busy machine, the second endpoint may answer sooner than the first.
+        let WatchResponse::Standing { endpoint: used, .. } = next(&mut watcher).await.unwrap()
+        else {
+            panic!("the watch is not established")
+        };
+        [&first, &second].into_iter().find(|proxy| proxy.address == used).unwrap().stall();
         client(&[&cluster.endpoint(1)]).put(put("a", "1")).await.unwrap();
         let received = next(&mut watcher).await.unwrap();
-        assert!(matches!(&received,
-                WatchResponse::Interrupted { endpoint, .. } if *endpoint == first.address));
+        assert!(
+            matches!(&received, WatchResponse::Interrupted { endpoint, .. } if *endpoint == used),
+            "{received:?}"
+        );
         assert_eq!(wait_until_established(&mut watcher).await, Revision(2));
         let WatchResponse::Events { events, .. } = next(&mut watcher).await.unwrap() else {
             panic!()
