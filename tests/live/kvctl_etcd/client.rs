@@ -53,7 +53,10 @@ fn unanswered_reads_are_retried_but_writes_are_not() {
     let second = Proxy::to(&cluster.endpoint(1));
     block_on(async {
         let client = client(&[&first.address, &second.address], 1_000);
+        // Otherwise the client would begin there if the first endpoint is slow.
+        second.close();
         client.put(put("a", "1")).await.unwrap();
+        second.open();
         first.stall();
         let error = client.put(put("a", "2")).await.unwrap_err();
         assert_eq!((error.kind, &error.endpoint), (Kind::Unknown, &first.address));

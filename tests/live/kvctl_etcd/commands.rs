@@ -69,8 +69,11 @@ fn a_watch_fails_over_with_a_warning(kind: Kind) {
     let second = Proxy::to(&cluster.endpoint(1));
     let endpoints = format!("{},{}", first.address, second.address);
     etcdctl(&cluster, "put k 1");
+    // Otherwise the watch would begin there if the first endpoint is slow.
+    second.close();
     let watch = cluster.spawn(&format!("watch k --rev 2 --endpoints {endpoints}"));
     assert_eq!(watch.line(), "2\tput\tk\t1");
+    second.open();
     first.close();
     etcdctl(&cluster, "put k 2");
     assert_eq!(watch.line(), "3\tput\tk\t2");
