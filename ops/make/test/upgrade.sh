@@ -61,6 +61,7 @@ say "a cluster of $release"
 install_programs "$old" "$used"
 "$used/kvctl" cluster up -n 3
 "$used/kvctl" put before "written by $release"
+[[ $release != "$latest_release"* ]] || named_client=$("$used/kvctl" env --client worker -o name)
 
 # works KVCTL SEED: clients whose history is judged at the end.
 works() {
@@ -98,6 +99,14 @@ kill -9 "$supervisor"
 "$new/kvctl" cluster up
 "$new/kvctl" cluster restart
 [ "$("$new/kvctl" get before)" = "written by $release" ] || die "the first value is missing"
+
+if [ -n "${named_client:-}" ]; then
+    say "the relay"
+    [ "$("$new/kvctl" env --client worker -o name)" = "$named_client" ] || die "its ports differ"
+    "$new/kvctl" get before --endpoints "${named_client%%$'\n'*}"
+    relay=$(grep -lsa -e "--relay.$KVRAFT_HOME/" /proc/[0-9]*/cmdline | sed -n 1p || true)
+    cmp "${relay%cmdline}exe" "$new/kvsupd" || die "the relay of $release still runs"
+fi
 
 say "the same on three hosts, and back"
 need_namespaces

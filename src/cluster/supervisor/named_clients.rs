@@ -117,6 +117,11 @@ impl NamedClients {
 
     /// Keeps the relay running and up to date. Runs forever.
     pub async fn run(self: Rc<Self>) {
+        let turn = self.exchange.lock().await;
+        if let Err(error) = relay_process::stop_if_outdated(&self.cluster.directory).await {
+            tracing::warn!(target: LOG_TARGET, %error, "cannot replace the relay");
+        }
+        drop(turn);
         self.cluster.updates.wait_for(|| !self.cluster.state().clients.ports.is_empty()).await;
         let (mut changes, mut problem) = (self.nodes.changes.subscribe(), None);
         loop {

@@ -1,8 +1,9 @@
 //! Process of the relay for named clients.
 
-use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::process::Command;
 use std::time::Duration;
+use std::{fs, io};
 
 use tokio::time::{sleep, timeout};
 
@@ -46,6 +47,21 @@ pub async fn configure(
     report.map_err(|why| format!("the relay does not answer ({why}): see {}", log.display()))
 }
 
+/// Stops a relay that runs another program than this process. A relay outlives its supervisor, so
+/// it would otherwise keep the old version's rules after an upgrade.
+pub async fn stop_if_outdated(directory: &ClusterDirectory) -> io::Result<()> {
+    let program_of = |pid: u32| {
+        let file = fs::metadata(format!("/proc/{pid}/exe"))?;
+        io::Result::Ok((file.dev(), file.ino()))
+    };
+    for relay in running(directory)? {
+        if program_of(relay.pid)? != program_of(std::process::id())? {
+            return stop(directory).await;
+        }
+    }
+    Ok(())
+}
+
 pub async fn stop(directory: &ClusterDirectory) -> io::Result<()> {
     for identity in running(directory)? {
         if let Some(process) = Process::of_identity(&identity)? {
@@ -53,5 +69,5 @@ pub async fn stop(directory: &ClusterDirectory) -> io::Result<()> {
             timeout(TIMEOUT, process.ended()).await??;
         }
     }
-    ignore_not_found(std::fs::remove_file(relay_socket(directory)))
+    ignore_not_found(fs::remove_file(relay_socket(directory)))
 }
