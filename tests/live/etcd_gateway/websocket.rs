@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use tungstenite::{Message, WebSocket};
 
 use crate::support::http::{HttpClient, base64};
+use crate::support::{Kind, TestCluster};
 
 fn open(web: &HttpClient, path: &str) -> Result<WebSocket<TcpStream>, String> {
     let stream = TcpStream::connect(&web.address).unwrap();
@@ -27,6 +28,17 @@ fn next(socket: &mut WebSocket<TcpStream>) -> Value {
 
 fn send_json(socket: &mut WebSocket<TcpStream>, message: &Value) {
     socket.send(Message::text(message.to_string())).unwrap();
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn the_sidecar_of_a_real_etcd_forwards_a_websocket() {
+    let cluster = TestCluster::start(Kind::Etcd, 1);
+    let mut socket = open(&HttpClient::at(&cluster.endpoint(1)), "/v3/watch").unwrap();
+    send_json(&mut socket, &json!({ "create_request": { "key": base64("a") } }));
+    assert_eq!(next(&mut socket)["result"]["created"], true);
+    cluster.ok("put a 1");
+    assert_eq!(next(&mut socket)["result"]["events"][0]["kv"]["value"], base64("1"));
 }
 
 #[test]

@@ -10,6 +10,7 @@ mod doctor;
 mod known_faults;
 mod proxy;
 mod real_etcd;
+mod sidecar;
 mod snapshots;
 mod watching;
 

@@ -168,11 +168,13 @@ fn no_data_goes_to_a_user_who_takes_a_nodes_port(kind: Kind) {
         return;
     }
     let cluster = TestCluster::builder(kind, 3).options("--transport tcp").start();
-    let peer = cluster.address(3, "peer");
+    let relayed = cluster.ok("env --client worker -o name");
+    let ports = ["peer", "grpc"].map(|port| cluster.address(3, port));
     cluster.ok("node stop 3");
-    let impostor = as_stranger(|| TcpListener::bind(&peer).unwrap());
-    cluster.eventually_ok("put secret hunter2");
-    for connection in impostor.incoming().take(4) {
+    let [peer, server] = as_stranger(|| ports.map(|port| TcpListener::bind(port).unwrap()));
+    let relayed = HttpClient::at(relayed.lines().nth(2).unwrap());
+    assert!(relayed.send("POST", "/v3/kv/put", PUT).is_err());
+    for connection in peer.incoming().take(4).chain(server.incoming().take(1)) {
         let mut connection = connection.unwrap();
         connection.set_read_timeout(Some(TIMEOUT)).unwrap();
         assert_eq!(connection.read(&mut [0]).unwrap(), 0);

@@ -1,0 +1,35 @@
+//! The ports that a sidecar serves in etcd's place.
+
+use std::fs;
+use std::net::TcpStream;
+
+use crate::support::programs::etcd;
+use crate::support::{Home, wait_until};
+
+const DESCRIPTORS: usize = 300;
+
+/// Number of connections that a port forwards with that many descriptors.
+const LIMIT: usize = 50;
+
+#[test]
+#[ignore = "needs etcd"]
+fn a_crowd_of_clients_waits_and_leaves_the_sidecar_its_descriptors() {
+    let home = Home::new();
+    let options = format!("-n 1 --timeout 100s --engine etcd --binary '{}'", etcd());
+    let started = home.shell(&format!("ulimit -n {DESCRIPTORS}; kvctl cluster up {options}"));
+    assert_eq!(started.code, 0, "{}", started.err);
+    let pid = home.status()["nodes"][0]["pid"].clone();
+    // The sidecar is etcd's only child.
+    let sidecar = fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")).unwrap();
+    let open = || fs::read_dir(format!("/proc/{}/fd", sidecar.trim())).unwrap().count();
+    let address = home.ok("env -o name");
+    let before = open();
+    let connect = |_| TcpStream::connect(address.trim()).unwrap();
+    let crowd = Vec::from_iter((0..DESCRIPTORS / 2).map(connect));
+    wait_until("the port is not busy", || open() > before + LIMIT);
+    assert_eq!(home.run("get a --timeout 1s").code, 3);
+    assert!(open() < before + 3 * LIMIT, "{before} descriptors became {}", open());
+    drop(crowd);
+    home.eventually_ok("put a 1");
+    assert_eq!(home.status()["nodes"][0]["pid"], pid);
+}
