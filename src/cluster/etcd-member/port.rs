@@ -9,8 +9,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http_body_util::Either;
-use hyper::body::Incoming;
+use bytes::{Bytes, BytesMut};
+use futures::{StreamExt, stream};
+use http_body_util::{BodyStream, Either, StreamBody};
+use hyper::body::{Body, Frame, Incoming};
 use hyper::service::service_fn;
 use hyper::upgrade::{self, OnUpgrade};
 use hyper::{Request, StatusCode, client, server};
@@ -20,7 +22,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Mutex, Notify, Semaphore};
 use tokio::task::spawn_local;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use kvraft_config::Address;
 use kvraft_grpc::proxy::{refuse, speaks_http2};
@@ -34,6 +36,10 @@ const RETRY_DELAY: Duration = Duration::from_millis(10);
 /// Each connection takes two file descriptors, and there are two ports. This leaves a third of the
 /// descriptors to the rest of the sidecar.
 const DESCRIPTORS_PER_CONNECTION: u64 = 6;
+
+/// Size and silence at which the beginning of a chunked request is passed on before its end.
+const GATHER_BYTES: usize = 64 << 10;
+const GATHER_TIMEOUT: Duration = Duration::from_millis(200);
 
 pub struct Port {
     /// Socket on which etcd listens.
@@ -113,6 +119,12 @@ impl Port {
                 return Ok(refusal.map(Either::Left));
             }
             let client = upgrade::on(&mut request);
+            let (head, body) = request.into_parts();
+            let body = match body.size_hint().exact() {
+                Some(_) => Either::Left(body),
+                None => Either::Right(gather(body).await?),
+            };
+            let request = Request::from_parts(head, body);
             let mut sender = sender.lock().await;
             sender.ready().await?;
             let mut response = sender.send_request(request).await?;
@@ -124,6 +136,19 @@ impl Port {
         let builder = server::conn::http1::Builder::new();
         builder.serve_connection(TokioIo::new(client), service).with_upgrades().await
     }
+}
+
+/// Joins the first chunks of a body, which would otherwise be written one by one. At its first
+/// response, etcd's gateway discards the messages that it has not read, such as renewals of leases.
+async fn gather(body: Incoming) -> hyper::Result<impl Body<Data = Bytes, Error = hyper::Error>> {
+    let mut frames = BodyStream::new(body).fuse();
+    let mut start = BytesMut::new();
+    while start.len() < GATHER_BYTES
+        && let Ok(Some(frame)) = timeout(GATHER_TIMEOUT, frames.next()).await
+    {
+        start.extend_from_slice(&frame?.into_data().unwrap_or_default());
+    }
+    Ok(StreamBody::new(stream::iter([Ok(Frame::data(start.freeze()))]).chain(frames)))
 }
 
 async fn forward_websocket(client: OnUpgrade, etcd: OnUpgrade) -> anyhow::Result<()> {
