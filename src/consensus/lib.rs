@@ -169,12 +169,6 @@ pub trait Consensus: Clone + Hash + Eq + Debug + Serialize + DeserializeOwned {
         self.leader()
     }
 
-    /// Returns the message that tells this core that `peer` seems to have exited, if that matters.
-    /// The driver passes it in as a message from this member itself. The hint may be wrong.
-    fn exit_hint(&self, _peer: NodeId) -> Option<Self::Message> {
-        None
-    }
-
     /// Lets the core lengthen its timeouts while its links or disks are slow, with the configured
     /// ones as the lower bound, and hand its leadership to a much faster member. The driver calls
     /// this before the first step, or not at all. By default, it has no effect.
@@ -201,13 +195,6 @@ pub trait Consensus: Clone + Hash + Eq + Debug + Serialize + DeserializeOwned {
     #[doc(hidden)]
     fn is_planned_change(_message: &Self::Message) -> bool {
         false
-    }
-
-    /// Returns the message that tells this core whether its disk is full, if it needs to learn
-    /// that. The driver passes it in like an [exit hint](Self::exit_hint).
-    #[doc(hidden)]
-    fn disk_hint(&self, _is_full: bool) -> Option<Self::Message> {
-        None
     }
 
     /// Returns the hard state of a member that has lost an unknown part of its log, given the last
@@ -305,6 +292,12 @@ pub enum Input<C: Consensus> {
     /// mark is durable must cover them. Answered by [`Effect::Compact`], with a smaller index if a
     /// follower is about to need some of the entries.
     Compact { to: LogIndex },
+    /// Hint that the leader of `term` seems to have exited, for instance because its connections
+    /// have closed. The core may then start an election sooner. The hint may be late or wrong.
+    LeaderExited { term: Term },
+    /// The member's own disk has filled up, or has room again. A core starts with room. One that
+    /// [adapts](Consensus::adapt_timeouts) hands its leadership over while its disk is full.
+    DiskChanged { is_full: bool },
 }
 
 /// Action for the driver of a core.

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use super::adaptive::handover::Report;
 use super::adaptive::{Adaptive, Decision, View};
-use super::named::Named;
-use super::probe::Ping;
+use super::message::Message;
+use super::ping::Ping;
 use super::state::Raft;
 use crate::{Configuration, Consensus};
 use kvraft_known_bugs::PeerBug;
@@ -50,8 +50,8 @@ impl Raft {
         let ping = Ping { incarnation: self.forwarded_reads.incarnation(), sent: now };
         for decision in observe(&mut self.adaptive, &view) {
             match decision {
-                Decision::Ping(to) => self.send(to, Named::Ping(ping).encode()),
-                Decision::Report(to, report) => self.send(to, Named::Report(report).encode()),
+                Decision::Ping(to) => self.send(to, Message::Ping(ping)),
+                Decision::Report(to, report) => self.send(to, Message::Report(Box::new(report))),
                 Decision::HandOver { to, drain } => {
                     self.begin_transfer(now, None, to, self.config.election_timeout.end + drain);
                 }
@@ -94,13 +94,18 @@ impl Raft {
         }
     }
 
+    pub(super) fn disk_changed(&mut self, now: Instant, is_full: bool) {
+        let full_since = &mut self.adaptive.meter.full_since;
+        *full_since = is_full.then(|| full_since.unwrap_or(now));
+    }
+
     pub(super) fn send_pings(&mut self, now: Instant) {
         self.decide(now, Adaptive::ping_all);
     }
 
     pub(super) fn ping(&mut self, now: Instant, from: NodeId, ping: Ping) {
         let sync = self.adaptive.meter.sync_time(now);
-        self.send(from, Named::PingReply { ping, sync }.encode());
+        self.send(from, Message::PingReply { ping, sync });
     }
 
     pub(super) fn ping_reply(&mut self, now: Instant, from: NodeId, ping: Ping, sync: Duration) {

@@ -4,16 +4,21 @@
 //! because a response can be lost, delayed or duplicated like any other message. Messages do not
 //! contain the sender: the transport identifies it.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::adaptive::handover::Report;
+use super::ping::Ping;
+use super::recovery::RecoveryAnswer;
 use crate::{Entry, EntrySpan, MessageSummary};
 use kvraft_types::{LogIndex, Term};
 
 /// Message from one server to another.
 ///
-/// No rule of Raft uses term 0, or a message from a server to itself. These forms carry
-/// [probes](super::probe), reports of speed and the driver's hints, as `named.rs` describes.
+/// The messages from [`Message::Ping`] on go beyond the paper and the dissertation. A first reading
+/// can skip them.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Message {
     /// Request for a pre-vote: asks whether the receiver would vote for the sender (dissertation
@@ -125,6 +130,38 @@ pub enum Message {
         /// Read index: the follower may serve the reads once it has applied this entry.
         at: LogIndex,
     },
+    /// Request to answer at once, which [measures](super::ping) a round trip.
+    Ping(Ping),
+    /// Response to [`Message::Ping`].
+    PingReply {
+        /// The request.
+        ping: Ping,
+        /// Time that the sender's disk needs for a write.
+        sync: Duration,
+    },
+    /// The sender's speed, for a [handover](super::handover). It is rare and large, so the box
+    /// keeps all other messages small.
+    Report(Box<Report>),
+    /// Request of a [recovering](super::recovery) server for the receiver's state.
+    RecoveryQuestion {
+        /// Random number of [`NONCE_BITS`](super::recovery::NONCE_BITS), chosen for each recovery.
+        nonce: u64,
+    },
+    /// Response to [`Message::RecoveryQuestion`].
+    RecoveryAnswer {
+        /// Nonce of the request.
+        nonce: u64,
+        /// The sender's state.
+        answer: RecoveryAnswer,
+    },
+    /// Reminder for a follower that refuses an entry which it has acknowledged before. It may have
+    /// to [recover](super::recovery).
+    Reminder {
+        /// The leader's term.
+        term: Term,
+        /// Term and index of the entry.
+        entry: (Term, LogIndex),
+    },
 }
 
 /// Identifier of a [`Message::ReadIndex`] request. It distinguishes the response from responses to
@@ -202,8 +239,9 @@ impl Message {
         }
     }
 
-    /// The sender's term.
-    pub fn term(&self) -> Term {
+    /// Returns the sender's term. Measurements have none, and a recovery has its own rules for
+    /// terms, so their messages return `None`.
+    pub fn term(&self) -> Option<Term> {
         match self {
             Message::PreVoteReply { term, .. }
             | Message::RequestVote { term, .. }
@@ -214,9 +252,24 @@ impl Message {
             | Message::InstallSnapshotReply { term, .. }
             | Message::TimeoutNow { term }
             | Message::ReadIndex { term, .. }
-            | Message::ReadIndexReply { term, .. } => *term,
+            | Message::ReadIndexReply { term, .. } => Some(*term),
             // The sender has not incremented its term yet.
-            Message::PreVote { next_term, .. } => Term(next_term.0.saturating_sub(1)),
+            Message::PreVote { next_term, .. } => Some(Term(next_term.0.saturating_sub(1))),
+            Message::Ping(_)
+            | Message::PingReply { .. }
+            | Message::Report(_)
+            | Message::RecoveryQuestion { .. }
+            | Message::RecoveryAnswer { .. }
+            | Message::Reminder { .. } => None,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    /// Each message is moved several times on its way, so the largest variant slows down all.
+    #[test]
+    fn no_message_is_larger_than_a_chunk_of_a_snapshot() {
+        assert!(size_of::<super::Message>() <= 72);
     }
 }

@@ -46,7 +46,7 @@
 //! [`quorum`] (majorities) and [`canonical`] (state reduction for the model checker).
 //!
 //! The directory `adaptive` goes beyond the paper, and a first reading can skip it. It measures
-//! the network and the disks with [pings](probe), for two further chapters: [`timeouts`] that
+//! the network and the disks with [pings](ping), for two further chapters: [`timeouts`] that
 //! follow these measurements, and the [`handover`] from a slow leader to a faster server.
 //!
 //! # Scripts
@@ -100,8 +100,7 @@ mod loss;
 mod measuring;
 pub mod membership;
 pub mod message;
-mod named;
-pub mod probe;
+pub mod ping;
 pub mod progress;
 pub mod quorum;
 pub mod read_index;
@@ -115,14 +114,9 @@ mod status;
 pub mod transfer;
 pub mod validation;
 
-#[doc(hidden)]
 pub use adaptive::handover::{Baseline, Report};
 pub use adaptive::{handover, timeouts};
 pub use message::{AppendResult, Message, ReadContext, SnapshotResult};
-#[doc(hidden)]
-pub use named::Named;
-#[doc(hidden)]
-pub use probe::Ping;
-#[doc(hidden)]
+pub use ping::Ping;
 pub use recovery::RecoveryAnswer;
 pub use state::{HardState, Raft};

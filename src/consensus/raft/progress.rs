@@ -114,9 +114,6 @@ pub struct CatchUpPass {
     done: bool,
 }
 
-#[doc(hidden)]
-pub use CatchUpPass as CatchUpRound;
-
 /// Replication state of a follower.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum State {

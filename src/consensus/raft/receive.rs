@@ -1,37 +1,14 @@
 //! The rules for every message that a server receives (figure 2, rules for all servers).
 
 use super::message::Message;
-use super::named::Named;
 use super::state::Raft;
-use super::validation::{MAX_TERM_OR_INDEX, check_message};
+use super::validation::check_message;
 use crate::Effect;
 use kvraft_known_bugs::Bug;
 use kvraft_types::{Instant, NodeId};
 
 impl Raft {
     pub(super) fn receive(&mut self, now: Instant, from: NodeId, message: Message) {
-        let is_hint = from == self.id();
-        let named = if is_hint { Named::from_driver(message) } else { Named::from_peer(message) };
-        match named {
-            Named::Raft(message) => self.receive_raft_message(now, from, message),
-            Named::LeaderExited { term } => self.leader_exited(now, term),
-            Named::RecoveryQuestion { nonce } => self.recovery_question(from, nonce),
-            Named::RecoveryAnswer { answer, .. } if answer.term.0 > MAX_TERM_OR_INDEX => {}
-            Named::RecoveryAnswer { nonce, answer } => {
-                self.recovery_answer(now, from, nonce, answer);
-            }
-            Named::Reminder { term, entry } => self.reminder(now, term, entry),
-            // These only feed measurements. They have no term, and can depose no leader.
-            Named::Ping(ping) => self.ping(now, from, ping),
-            Named::PingReply { ping, sync } => self.ping_reply(now, from, ping, sync),
-            Named::Report(report) => self.report(now, from, report),
-            Named::DiskChanged { is_full } => {
-                self.adaptive.meter.full_since = is_full.then_some(now)
-            }
-        }
-    }
-
-    fn receive_raft_message(&mut self, now: Instant, from: NodeId, message: Message) {
         // The chapters assert what correct servers guarantee. So a message that no correct server
         // sends must end here, before it changes the term.
         if let Err(why) = check_message(self, from, &message) {
@@ -52,12 +29,13 @@ impl Raft {
     fn adopt_newer_term(&mut self, now: Instant, message: &Message) {
         let term = match message {
             Message::PreVote { next_term, .. } if self.has_bug(Bug::PreVoteRaisesTerm) => {
-                *next_term
+                Some(*next_term)
             }
             // A pre-vote only asks about an election, and changes no server's term.
-            Message::PreVote { .. } => return,
+            Message::PreVote { .. } => None,
             message => message.term(),
         };
+        let Some(term) = term else { return };
         if term > self.term() {
             self.become_follower(now, term, None);
         }
@@ -92,6 +70,14 @@ impl Raft {
             Message::ReadIndexReply { term, context, at } => {
                 self.read_index_reply(now, from, term, context, at);
             }
+            Message::Ping(ping) => self.ping(now, from, ping),
+            Message::PingReply { ping, sync } => self.ping_reply(now, from, ping, sync),
+            Message::Report(report) => self.report(now, from, *report),
+            Message::RecoveryQuestion { nonce } => self.recovery_question(from, nonce),
+            Message::RecoveryAnswer { nonce, answer } => {
+                self.recovery_answer(now, from, nonce, answer);
+            }
+            Message::Reminder { term, entry } => self.reminder(now, term, entry),
         }
     }
 }

@@ -38,7 +38,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::named::Named;
+use super::message::Message;
 use super::state::{HardState, Raft};
 use kvraft_known_bugs::{Bug, HostBug, RepairBug};
 use kvraft_types::{Instant, LogIndex, NodeId, Term};
@@ -50,6 +50,9 @@ pub(super) const UNKNOWN_VOTE: NodeId = NodeId(u64::MAX);
 /// reaches this number, and it is still small enough for a transport that refuses huge ones.
 pub(super) const UNCOUNTED: u64 = 1 << 59;
 
+/// Size of the random number in a question, which a transport must carry unchanged.
+pub const NONCE_BITS: u32 = 56;
+
 /// State of a recovery.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct Recovery {
@@ -58,7 +61,6 @@ pub(super) struct Recovery {
 }
 
 /// State of another server after the loss.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct RecoveryAnswer {
     pub term: Term,
@@ -72,8 +74,7 @@ pub struct RecoveryAnswer {
 /// The recovering server's side.
 impl Raft {
     pub(super) fn begin_recovery(&mut self) {
-        // The other bits of its field hold the flags of an answer.
-        let nonce = self.random.bits() >> 8;
+        let nonce = self.random.bits() >> (u64::BITS - NONCE_BITS);
         self.recovery = Some(Box::new(Recovery { nonce, answers: BTreeMap::new() }));
     }
 
@@ -98,7 +99,7 @@ impl Raft {
     /// messages of the caller take the place of a timer.
     pub(super) fn ask_for_recovery(&mut self, caller: NodeId, is_leader: bool) {
         let Some(recovery) = &self.recovery else { return };
-        let question = Named::RecoveryQuestion { nonce: recovery.nonce }.encode();
+        let question = Message::RecoveryQuestion { nonce: recovery.nonce };
         let mut asked = self.silent_voters(recovery);
         // A candidate may have answered as the leader of this term, when its log was shorter.
         if !is_leader || self.end_of_leader(recovery, caller).is_none() {
@@ -178,7 +179,7 @@ impl Raft {
             is_only_peer: configuration.outgoing.is_empty()
                 && configuration.voters == BTreeSet::from([self.id(), from]),
         };
-        self.send_durably(from, Named::RecoveryAnswer { nonce, answer }.encode(), None);
+        self.send_durably(from, Message::RecoveryAnswer { nonce, answer }, None);
     }
 
     /// Reminds `follower` if it has acknowledged the entry at `index`, which it now rejects.
@@ -188,7 +189,6 @@ impl Raft {
             return;
         }
         let Some(entry_term) = self.log.term(index) else { return };
-        let reminder = Named::Reminder { term: self.term(), entry: (entry_term, index) };
-        self.send(follower, reminder.encode());
+        self.send(follower, Message::Reminder { term: self.term(), entry: (entry_term, index) });
     }
 }

@@ -64,7 +64,6 @@ use super::durability::Durability;
 use super::log::Log;
 use super::loss::Checks;
 use super::message::Message;
-use super::named::Named;
 use super::progress::Progress;
 use super::read_index::{ForwardedReads, PendingReads};
 use super::recovery::{Recovery, UNKNOWN_VOTE};
@@ -244,6 +243,8 @@ impl Consensus for Raft {
             Input::Applied { index } => self.applied(index),
             Input::LogRead { from, entries } => self.log_read(now, from, entries),
             Input::Compact { to } => self.discard_up_to(to),
+            Input::LeaderExited { term } => self.leader_exited(now, term),
+            Input::DiskChanged { is_full } => self.disk_changed(now, is_full),
         }
         if self.adaptive.is_enabled {
             self.time_step(now);
@@ -311,11 +312,6 @@ impl Consensus for Raft {
         }
     }
 
-    fn exit_hint(&self, peer: NodeId) -> Option<Message> {
-        let hint = Named::LeaderExited { term: self.term() };
-        (self.known_leader() == Some(peer)).then(|| hint.encode())
-    }
-
     fn is_planned_change(message: &Message) -> bool {
         matches!(message, Message::TimeoutNow { .. } | Message::RequestVote { transfer: true, .. })
     }
@@ -344,11 +340,6 @@ impl Consensus for Raft {
             loss_timeout: self.loss_timeout(peer),
             is_handing_over: report.is_handing_over,
         })
-    }
-
-    fn disk_hint(&self, is_full: bool) -> Option<Message> {
-        let has_changed = self.adaptive.meter.full_since.is_some() != is_full;
-        (self.adaptive.is_enabled && has_changed).then(|| Named::DiskChanged { is_full }.encode())
     }
 
     fn snapshots_in_use(&self) -> BTreeSet<LogIndex> {

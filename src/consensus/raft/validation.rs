@@ -21,7 +21,7 @@ use kvraft_types::{LogIndex, NodeId, Term};
 
 /// Largest term or index accepted from other servers. It is far beyond the needs of any cluster,
 /// and prevents overflows in calculations.
-pub(super) const MAX_TERM_OR_INDEX: u64 = 1 << 62;
+const MAX_TERM_OR_INDEX: u64 = 1 << 62;
 
 /// Returns an error if no correct server could have sent `message`.
 pub(super) fn check_message(raft: &Raft, from: NodeId, message: &Message) -> Result<(), String> {
@@ -32,7 +32,9 @@ pub(super) fn check_message(raft: &Raft, from: NodeId, message: &Message) -> Res
     if from == raft.id() || from == NodeId(0) {
         return Err(format!("a message claims to come from node {from}"));
     }
-    within("term", message.term().0)?;
+    if let Some(term) = message.term() {
+        within("term", term.0)?;
+    }
     match message {
         Message::PreVote { next_term, last_log_index, last_log_term } => {
             within("next term", next_term.0)?;
@@ -100,6 +102,12 @@ pub(super) fn check_message(raft: &Raft, from: NodeId, message: &Message) -> Res
             within("index", at.0)?;
             check_leader(raft, from, *term)
         }
+        Message::RecoveryAnswer { answer, .. } => within("term", answer.term.0),
+        Message::Ping(_)
+        | Message::PingReply { .. }
+        | Message::Report(_)
+        | Message::RecoveryQuestion { .. }
+        | Message::Reminder { .. } => Ok(()),
     }
 }
 

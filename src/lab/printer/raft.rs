@@ -1,8 +1,6 @@
 //! Text descriptions of Raft's messages.
 
-use kvraft_consensus::raft::{
-    AppendResult, Message, Named, RecoveryAnswer, Report, SnapshotResult,
-};
+use kvraft_consensus::raft::{AppendResult, Message, RecoveryAnswer, SnapshotResult};
 use kvraft_types::Term;
 
 use crate::Printer;
@@ -10,40 +8,6 @@ use crate::Printer;
 impl Printer {
     /// Describes a message from one Raft core to another.
     pub fn raft_message(&self, message: &Message) -> String {
-        self.named_message(Named::from_peer(message))
-    }
-
-    /// Describes a message that the driver passes to its own core.
-    pub fn raft_hint(&self, message: &Message) -> String {
-        self.named_message(Named::from_driver(message))
-    }
-
-    fn named_message(&self, named: Named<&Message>) -> String {
-        match named {
-            Named::Raft(message) => self.paper_message(message),
-            Named::Ping(ping) => format!("ping of {:?}", ping.sent.0),
-            Named::PingReply { ping, sync } => {
-                format!("answer to the ping of {:?}, sync {sync:?}", ping.sent.0)
-            }
-            Named::Report(Report { commit, disk, .. }) => {
-                let commit = commit.map_or("impossible".to_owned(), |time| format!("{time:?}"));
-                let disk = disk.map_or("full".to_owned(), |time| format!("{time:?}"));
-                format!("report: commit {commit}, disk {disk}")
-            }
-            Named::RecoveryQuestion { .. } => "question of a recovering server".to_owned(),
-            Named::RecoveryAnswer { answer: RecoveryAnswer { term, last, .. }, .. } => {
-                format!("answer for a recovery: term {term}, last {}/{}", last.1, last.0)
-            }
-            Named::Reminder { entry: (term, index), .. } => {
-                format!("reminder that {index}/{term} was acknowledged")
-            }
-            Named::LeaderExited { term } => format!("the leader of term {term} has exited"),
-            Named::DiskChanged { is_full: true } => "the disk is full".to_owned(),
-            Named::DiskChanged { is_full: false } => "the disk has room".to_owned(),
-        }
-    }
-
-    fn paper_message(&self, message: &Message) -> String {
         match message {
             Message::PreVote { next_term, last_log_index, last_log_term } => {
                 format!("PreVote for term {next_term}, last {last_log_index}/{last_log_term}")
@@ -103,6 +67,22 @@ impl Printer {
             }
             Message::ReadIndexReply { term, context, at } => {
                 format!("ReadIndex question {}: {at} in term {term}", context.counter)
+            }
+            Message::Ping(ping) => format!("ping of {:?}", ping.sent.0),
+            Message::PingReply { ping, sync } => {
+                format!("answer to the ping of {:?}, sync {sync:?}", ping.sent.0)
+            }
+            Message::Report(report) => {
+                let commit = report.commit.map_or("impossible".into(), |time| format!("{time:?}"));
+                let disk = report.disk.map_or("full".into(), |time| format!("{time:?}"));
+                format!("report: commit {commit}, disk {disk}")
+            }
+            Message::RecoveryQuestion { .. } => "question of a recovering server".to_owned(),
+            Message::RecoveryAnswer { answer: RecoveryAnswer { term, last, .. }, .. } => {
+                format!("answer for a recovery: term {term}, last {}/{}", last.1, last.0)
+            }
+            Message::Reminder { entry: (term, index), .. } => {
+                format!("reminder that {index}/{term} was acknowledged")
             }
         }
     }

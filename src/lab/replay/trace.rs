@@ -71,7 +71,7 @@ impl ReplayTrace {
         let major = |says: String| Some(format!("{id} {says}"));
         match input {
             Input::Receive { from, message } if *from == id => {
-                major(format!("gets a hint: {}", C::describe_hint(message)))
+                major(format!("gets a hint: {}", C::describe(message)))
             }
             Input::Receive { from, message } => self.message::<C>(*from, id, message, ""),
             Input::Elapsed => minor("checks its timers".into()),
@@ -107,6 +107,11 @@ impl ReplayTrace {
                 minor(format!("has read {} entries from {from} on", entries.len()))
             }
             Input::Compact { to } => minor(format!("is asked to discard entries up to {to}")),
+            Input::LeaderExited { term } => {
+                major(format!("gets a hint: the leader of term {term} has exited"))
+            }
+            Input::DiskChanged { is_full: true } => major("gets a hint: the disk is full".into()),
+            Input::DiskChanged { is_full: false } => major("gets a hint: the disk has room".into()),
         }
     }
 

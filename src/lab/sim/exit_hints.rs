@@ -12,9 +12,9 @@
 
 use super::SimulatedCore;
 use super::coverage::FurtherEvent;
-use super::simulation::{ScheduledEvent, Simulation};
-use kvraft_replica::PeerMessage;
-use kvraft_types::Random;
+use super::simulation::Simulation;
+use kvraft_replica::Event;
+use kvraft_types::{Random, Term};
 
 impl<C: SimulatedCore> Simulation<C> {
     /// Lets the other nodes notice that a process has exited. A machine that loses power closes no
@@ -30,11 +30,9 @@ impl<C: SimulatedCore> Simulation<C> {
             if policy.cut {
                 continue;
             }
-            let Some(hint) = self.lose_connection(index, exited) else { continue };
+            let Some(term) = self.lose_connection(index, exited) else { continue };
             self.coverage.count_further(FurtherEvent::ExitNoticed);
-            // A hint is a message of a node to itself, and nothing else uses that link.
-            self.set_policy(index, index, policy);
-            self.transmit(index, index, hint);
+            self.pass_hint(index, term);
         }
     }
 
@@ -42,18 +40,35 @@ impl<C: SimulatedCore> Simulation<C> {
     pub(crate) fn reset_connections(&mut self) {
         let (leader, mut random) = (self.leader(), Random::from_seed(self.digest));
         for index in (0..self.nodes.len()).filter(|_| random.chance(0.3)) {
-            let Some(hint) = self.lose_connection(index, leader) else { continue };
+            let Some(term) = self.lose_connection(index, leader) else { continue };
             self.coverage.count_further(FurtherEvent::ConnectionReset);
-            self.at_once.push_back((index, index, hint));
-            self.enqueue(self.now, ScheduledEvent::AtOnce);
+            self.pass_hint(index, term);
         }
     }
 
-    /// Returns the hint that a node gets when it loses its connection to `peer`, if that matters.
-    fn lose_connection(&mut self, index: usize, peer: usize) -> Option<PeerMessage<C::Message>> {
+    /// Breaks a node's connection to `peer`. Returns the node's term if `peer` is its leader.
+    fn lose_connection(&mut self, index: usize, peer: usize) -> Option<Term> {
         let (id, peer) = (self.nodes[index].id, self.nodes[peer].id);
-        let hint = self.nodes[index].core()?.exit_hint(peer)?;
+        let replica = self.nodes[index].replica.as_ref()?;
+        let follows = id != peer && replica.leader() == Some(peer);
+        if !follows || !C::FAULT_MODEL.capabilities().stable_leader {
+            return None;
+        }
         self.story.record(self.now, || format!("{id} loses its connection to {peer}"));
-        Some(PeerMessage::Consensus(hint))
+        Some(replica.term())
+    }
+
+    /// Tells a node that the leader of `term` seems to have exited.
+    fn pass_hint(&mut self, index: usize, term: Term) {
+        let node = &mut self.nodes[index];
+        let (id, event) = (node.id, Event::LeaderExited { term });
+        let text = || format!("{id} gets a hint: the leader of term {term} has exited");
+        self.story.record(self.now, text);
+        if node.paused > 0 {
+            node.keep(event);
+        } else if let Some(replica) = &mut node.replica {
+            replica.handle(node.clock.local(self.now), event);
+            self.arrange_wake(index);
+        }
     }
 }

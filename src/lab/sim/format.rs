@@ -13,7 +13,7 @@ use kvraft_kv::{
 };
 use kvraft_printer::Printer;
 use kvraft_protocol::{LeaseRequest, Request, Response};
-use kvraft_replica::{ForwardMessage, Observation, PeerMessage};
+use kvraft_replica::{Observation, PeerMessage};
 
 pub use kvraft_printer::configuration;
 
@@ -150,23 +150,17 @@ pub fn duration(time: Duration) -> String {
     }
 }
 
-fn forward_message(message: ForwardMessage) -> String {
-    match message {
-        ForwardMessage::Forward { request: it, .. } => format!("for a client: {}", request(&it)),
-        ForwardMessage::Question { id, .. } => format!("question about the forward {id}"),
-        ForwardMessage::Reply { response: it, .. } => format!("to a client: {}", response(&it)),
-        ForwardMessage::QuestionReply { id, response: it, .. } => {
-            format!("answer about the forward {id}: {}", response(&it))
-        }
-    }
-}
-
 /// Describes a message between nodes.
 pub fn peer_message<C: SimulatedCore>(message: &PeerMessage<C::Message>) -> String {
     match message {
         PeerMessage::Consensus(message) => C::describe(message),
-        PeerMessage::Relay { .. } | PeerMessage::RelayReply { .. } => {
-            ForwardMessage::decode(message.clone()).map(forward_message).unwrap_or_default()
+        PeerMessage::Relay { request: it, .. } => format!("for a client: {}", request(it)),
+        PeerMessage::ForwardReply { response: it, .. } => format!("to a client: {}", response(it)),
+        PeerMessage::ForwardQuestion { ticket, .. } => {
+            format!("question about the forward {ticket}")
+        }
+        PeerMessage::ForwardUnknown { ticket, why, .. } => {
+            format!("answer about the forward {ticket}: unknown: {why}")
         }
         PeerMessage::StateHash { index, hash } => format!("state {hash:x} at {index}"),
         PeerMessage::Supports { version } => format!("knows version {version}"),
@@ -251,14 +245,16 @@ pub fn class_and_size<C: SimulatedCore>(message: &PeerMessage<C::Message>) -> (C
             };
             (Class::Bulk, 64 + payload)
         }
-        PeerMessage::RelayReply { response, .. } => match response {
+        PeerMessage::ForwardReply { response, .. } => match response {
             Response::Written(bytes) | Response::Answer(bytes) => (Class::Bulk, 64 + bytes.len()),
             Response::Refused { .. } | Response::Unknown(_) | Response::Member(_) => {
                 (Class::Bulk, 128)
             }
         },
+        PeerMessage::ForwardUnknown { .. } => (Class::Bulk, 128),
         PeerMessage::SnapshotReply { chunk, .. } => (Class::Bulk, 80 + chunk.data.len()),
-        PeerMessage::StateHash { .. }
+        PeerMessage::ForwardQuestion { .. }
+        | PeerMessage::StateHash { .. }
         | PeerMessage::Supports { .. }
         | PeerMessage::SnapshotRequest { .. }
         | PeerMessage::RepairRequest { .. }

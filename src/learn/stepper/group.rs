@@ -244,8 +244,10 @@ impl<C: SteppedCore> Group<C> {
 
     /// Tells `id` that its leader seems to have exited.
     pub fn hint(&mut self, id: NodeId) {
-        match self.core(id).and_then(|core| core.exit_hint(core.leader()?)) {
-            Some(message) => self.input(id, Input::Receive { from: id, message }),
+        let follows = |core: &&C| core.leader().is_some_and(|leader| leader != id);
+        let has_leaders = C::FAULT_MODEL.capabilities().stable_leader;
+        match self.core(id).filter(|core| has_leaders && follows(core)).map(C::status) {
+            Some(Status { term, .. }) => self.input(id, Input::LeaderExited { term }),
             None => self.say(Sentence::detail(None, format!("Node {id} follows no leader."))),
         }
     }

@@ -25,7 +25,7 @@ use kvraft_kv::auth::Requirement;
 use kvraft_kv::limits::MAX_LEASE_TTL;
 use kvraft_kv::{Answer, CancelCheck, Operation, Outcome, Query, Refusal, StateMachine};
 use kvraft_protocol::etcd::{signed, unsigned};
-use kvraft_protocol::{Consistency, LeaseRequest, RefusalReason, Response};
+use kvraft_protocol::{Consistency, LeaseRequest, Response};
 use kvraft_schema::pb::etcdserverpb as pb;
 use kvraft_types::LeaseId;
 
@@ -247,10 +247,6 @@ impl LeaseService {
             .map_err(denied)?
         {
             Response::Answer(bytes) => decoded(Answer::decode(&bytes))?,
-            // The leader runs an older program, which does not know the request.
-            Response::Refused { why: RefusalReason::Invalid, .. } => {
-                return Err(status::not_capable());
-            }
             Response::Written(_) => return Err(unexpected_response()),
             other => return Err(status::from_response(&other)),
         };

@@ -37,9 +37,6 @@ pub struct InFlightAdminRequests {
     waiting: RefCell<BTreeMap<RequestId, oneshot::Sender<AdminResult>>>,
     next: Cell<u64>,
     closed: Cell<bool>,
-    /// True if the next turn is to discard the entries that the snapshot covers. The released
-    /// [`AdminRequest`] cannot say that.
-    pub(crate) discards_log: Cell<bool>,
 }
 
 impl InFlightAdminRequests {
@@ -50,7 +47,6 @@ impl InFlightAdminRequests {
             waiting: RefCell::default(),
             next: Cell::new(0),
             closed: Cell::new(false),
-            discards_log: Cell::new(false),
         }
     }
 
@@ -83,6 +79,11 @@ impl InFlightAdminRequests {
                 AdminResult::Unknown(format!("the request had no result within {timeout:?}"))
             }
         }
+    }
+
+    /// Asks the replica to discard the entries that its snapshot covers. This has no result.
+    pub fn discard_log(&self) {
+        self.inbox.push(Arrival::DiscardLog);
     }
 
     /// Delivers the result of an admin request. The operator may have disconnected.

@@ -100,7 +100,7 @@ impl schema::Server for ControlServer {
         let timeout = admin_timeout(params.get()?.get_timeout_millis());
         let result = self.submit(AdminRequest::TakeSnapshot, timeout).await;
         if params.get()?.get_discard_log() && matches!(result, AdminResult::Done(_)) {
-            self.operators.discards_log.set(true);
+            self.operators.discard_log();
         }
         write_outcome(&result, results.get().init_outcome());
         Ok(())

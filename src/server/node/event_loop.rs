@@ -184,9 +184,6 @@ impl<C: WireFormat, D: Disk> EventLoop<C, D> {
             events += 1;
         }
         self.report_exits(&mut replica, now);
-        if self.operators.discards_log.take() {
-            replica.discard_covered_entries();
-        }
         if replica.next_deadline().is_some_and(|deadline| deadline <= now) {
             replica.handle(now, Event::Elapsed);
         }
@@ -243,10 +240,9 @@ impl<C: WireFormat, D: Disk> EventLoop<C, D> {
     fn report_exits(&self, replica: &mut Replica<C, D>, now: Instant) {
         let peers = self.peers.borrow();
         for peer in peers.take_exited() {
-            if let Some(hint) = replica.position().and_then(|_| replica.core().exit_hint(peer)) {
+            if C::FAULT_MODEL.capabilities().stable_leader && replica.leader() == Some(peer) {
                 tracing::info!(target: LOG_TARGET, %peer, "the leader seems to have exited");
-                let message = PeerMessage::Consensus(hint);
-                replica.handle(now, Event::Peer { from: peers.own, message });
+                replica.handle(now, Event::LeaderExited { term: replica.term() });
             }
         }
     }

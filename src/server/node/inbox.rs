@@ -46,6 +46,7 @@ pub(crate) enum Arrival {
         order: AdminRequest,
         timeout: Duration,
     },
+    DiscardLog,
     /// Place of the next event whose type depends on the core.
     Other,
 }
@@ -87,12 +88,6 @@ impl<C: WireFormat> Default for Inbox<C> {
 }
 
 impl<C: WireFormat> Inbox<C> {
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `notifier`")]
-    pub fn bell(&self) -> &Arc<Notify> {
-        self.notifier()
-    }
-
     /// Returns the signal that wakes the event loop.
     pub fn notifier(&self) -> &Arc<Notify> {
         &self.arrivals.notify
@@ -146,6 +141,7 @@ impl<C: WireFormat> Inbox<C> {
             Arrival::Order { ticket: request_id, order, timeout } => {
                 Event::Order { ticket: request_id, order, timeout }
             }
+            Arrival::DiscardLog => Event::DiscardLog,
             Arrival::Other => self.others.borrow_mut().pop_front()?,
         };
         if let Event::Peer { message, .. } = &event {
@@ -219,7 +215,7 @@ mod tests {
         runtime.block_on(async {
             let inbox = Inbox::<Raft>::default();
             let response = Response::Written(Bytes::from(vec![0; 1 << 20]));
-            let flood = PeerMessage::RelayReply { ticket: RequestId(1), response, applied: None };
+            let flood = PeerMessage::ForwardReply { ticket: RequestId(1), response, applied: None };
             inbox.deliver(NodeId(2), vec![flood; 16]);
             let brief = Duration::from_millis(20);
             assert!(tokio::time::timeout(brief, inbox.room()).await.is_err());

@@ -124,7 +124,7 @@ impl RequestTrace {
 
     fn advance(&mut self, traced: TracedRequest, now: SystemTime) {
         match traced.stage {
-            Stage::Relayed { to, .. } => _ = self.forwarded.get_or_insert((to, now)),
+            Stage::Forwarded { to, .. } => _ = self.forwarded.get_or_insert((to, now)),
             Stage::Proposed { index, term } => {
                 self.proposed.get_or_insert((index, term, now));
             }

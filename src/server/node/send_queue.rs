@@ -111,8 +111,10 @@ impl<C: WireFormat> QueuedMessage<C> {
 fn is_urgent<C: WireFormat>(QueuedMessage { size, message, .. }: &QueuedMessage<C>) -> bool {
     match message {
         PeerMessage::Consensus(message) => C::summarize(message) == MessageSummary::Urgent,
-        PeerMessage::RelayReply { .. } => *size <= SMALL_REPLY,
+        PeerMessage::ForwardReply { .. } => *size <= SMALL_REPLY,
+        PeerMessage::ForwardUnknown { .. } => true,
         PeerMessage::Relay { .. }
+        | PeerMessage::ForwardQuestion { .. }
         | PeerMessage::StateHash { .. }
         | PeerMessage::Supports { .. }
         | PeerMessage::SnapshotRequest { .. }
@@ -151,7 +153,7 @@ impl<C: WireFormat> SendQueue<C> {
             && (self.len() > self.limits.messages || self.bytes > self.limits.bytes)
         {
             let is_repeatable = |queued: &QueuedMessage<C>| {
-                !matches!(queued.message, PeerMessage::RelayReply { .. })
+                !matches!(queued.message, PeerMessage::ForwardReply { .. })
             };
             let repeatable = self.bulk.iter().position(is_repeatable).unwrap_or(0);
             let oldest = self.bulk.remove(repeatable).or_else(|| self.urgent.pop_front());
@@ -295,7 +297,7 @@ mod tests {
     #[test]
     fn the_response_to_a_forward_outlasts_entries() {
         let response = Response::Written(Bytes::from(vec![0; 100_000]));
-        let reply = PeerMessage::RelayReply { ticket: RequestId(1), response, applied: None };
+        let reply = PeerMessage::ForwardReply { ticket: RequestId(1), response, applied: None };
         let limits = SendQueueLimits { messages: 1000, bytes: 500_000 };
         let mut queue = SendQueue::<Raft>::with_limits(limits);
         queue.push(reply.clone().into());

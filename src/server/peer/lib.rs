@@ -5,6 +5,8 @@
 //! [`MAX_NUMBER`] are rejected and no sum can overflow. The consensus core decides whether a
 //! message *makes sense*.
 
+mod forward_messages;
+mod packed_messages;
 mod raft_messages;
 mod repair_messages;
 mod simplex_messages;
@@ -14,10 +16,10 @@ mod tests;
 use kvraft_codec::{CodecError, encode_payload};
 use kvraft_consensus::{Consensus, Entry, Payload};
 use kvraft_replica::{PeerMessage, RepairVerdict};
-use kvraft_rpc::client_messages::{self, ReceivedRequest};
+use kvraft_rpc::client_messages;
 use kvraft_rpc::member_messages::node;
 use kvraft_schema::{log_capnp, peer_capnp as schema};
-use kvraft_types::{ClusterId, LogIndex, NodeId, RequestId, Term};
+use kvraft_types::{ClusterId, LogIndex, NodeId, Term};
 
 /// Maximum number of messages in a batch.
 pub const MAX_MESSAGES: usize = 4096;
@@ -38,13 +40,24 @@ pub trait WireFormat: Consensus + 'static {
     /// Writes `message` as one member of the union.
     fn write_message(message: &Self::Message, to: schema::message::Builder<'_>);
 
-    /// Returns true if older programs do not know `message`, and the core works without it.
+    /// Returns true if a receiver may ignore `message`, because the core works without it.
     fn is_optional(_message: &Self::Message) -> bool {
         false
     }
 
     /// Reads a member of the union that is not common to all cores. Refuses those of other cores.
     fn read_message(from: schema::message::WhichReader<'_>) -> Result<Self::Message, CodecError>;
+
+    /// Returns a message without effect that every supported release answers, and no older one.
+    /// `None` if the core's messages do not tell these releases apart.
+    fn release_question() -> Option<Self::Message> {
+        None
+    }
+
+    /// Returns true if `message` answers that [question](Self::release_question).
+    fn is_release_answer(_message: &Self::Message) -> bool {
+        false
+    }
 }
 
 /// Messages that one node sends to another at once.
@@ -63,12 +76,14 @@ pub fn size<C: WireFormat>(message: &PeerMessage<C::Message>) -> usize {
         + match message {
             PeerMessage::Consensus(message) => C::payload_size(message),
             PeerMessage::Relay { request, .. } => client_messages::request_size(request),
-            PeerMessage::RelayReply { response, .. } => client_messages::response_size(response),
+            PeerMessage::ForwardReply { response, .. } => client_messages::response_size(response),
+            PeerMessage::ForwardUnknown { why, .. } => why.len(),
             PeerMessage::RepairReply { verdict: RepairVerdict::Entry(entry), .. } => {
                 entry_size(entry)
             }
             PeerMessage::SnapshotReply { chunk, .. } => chunk.data.len(),
-            PeerMessage::StateHash { .. }
+            PeerMessage::ForwardQuestion { .. }
+            | PeerMessage::StateHash { .. }
             | PeerMessage::Supports { .. }
             | PeerMessage::SnapshotRequest { .. }
             | PeerMessage::RepairRequest { .. }
@@ -127,19 +142,19 @@ fn write_message<C: WireFormat>(
     match message {
         PeerMessage::Consensus(message) => C::write_message(message, to),
         PeerMessage::Relay { ticket, term, request, timeout, trace } => {
-            let mut relay = to.init_relay();
-            relay.set_ticket(ticket.0);
-            relay.set_term(term.0);
-            client_messages::write_request(request, *timeout, *trace, relay.init_request());
+            let mut forward = to.init_relay();
+            forward.set_ticket(ticket.0);
+            forward.set_term(term.0);
+            client_messages::write_request(request, *timeout, *trace, forward.init_request());
         }
-        PeerMessage::RelayReply { ticket, response, applied } => {
-            let mut reply = to.init_relay_reply();
-            reply.set_ticket(ticket.0);
-            if let Some((term, index)) = applied {
-                reply.set_term(term.0);
-                reply.set_applied(index.0);
-            }
-            client_messages::write_response(response, reply.init_response());
+        PeerMessage::ForwardReply { ticket, response, applied } => {
+            forward_messages::write_reply(*ticket, response, *applied, to.init_relay_reply());
+        }
+        PeerMessage::ForwardQuestion { ticket, term } => {
+            forward_messages::write_question(*ticket, *term, to.init_relay());
+        }
+        PeerMessage::ForwardUnknown { ticket, why, applied } => {
+            forward_messages::write_unknown(*ticket, why, *applied, to.init_relay_reply());
         }
         PeerMessage::StateHash { index, hash } => {
             let mut state = to.init_state_hash();
@@ -204,20 +219,8 @@ fn read_message<C: WireFormat>(
 ) -> Result<PeerMessage<C::Message>, CodecError> {
     use schema::message::Which;
     Ok(match from.which()? {
-        Which::Relay(relay) => {
-            let relay = relay?;
-            let ReceivedRequest { request, timeout, trace } =
-                client_messages::read_request(relay.get_request()?)?;
-            let (ticket, term) = (RequestId(relay.get_ticket()), term(relay.get_term())?);
-            PeerMessage::Relay { ticket, term, request, timeout, trace }
-        }
-        Which::RelayReply(reply) => {
-            let reply = reply?;
-            let response = client_messages::read_response(reply.get_response()?)?;
-            let applied = (term(reply.get_term())?, index(reply.get_applied())?);
-            let applied = Some(applied).filter(|(term, _)| *term > Term(0));
-            PeerMessage::RelayReply { ticket: RequestId(reply.get_ticket()), response, applied }
-        }
+        Which::Relay(request) => forward_messages::read_request(request?)?,
+        Which::RelayReply(reply) => forward_messages::read_reply(reply?)?,
         Which::StateHash(state) => {
             let state = state?;
             let hash = u128::from(state.get_high()) << 64 | u128::from(state.get_low());

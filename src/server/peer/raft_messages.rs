@@ -7,6 +7,7 @@
 
 use bytes::Bytes;
 
+use crate::packed_messages::{self as packed, PACKED_TERM};
 use crate::{MAX_ENTRIES, WireFormat, entry_size, index, number, term, write_entry};
 use kvraft_codec::{CodecError, decode_payload};
 use kvraft_consensus::Entry;
@@ -28,6 +29,16 @@ impl WireFormat for Raft {
 
     fn read_message(from: schema::message::WhichReader<'_>) -> Result<Message, CodecError> {
         read(from)
+    }
+
+    // Every release from 0.1.5 on answers the question of a recovery, in any role, and the earlier
+    // ones ignore it. The asking core ignores the answer, whose nonce is not its own.
+    fn release_question() -> Option<Message> {
+        Some(Message::RecoveryQuestion { nonce: 0 })
+    }
+
+    fn is_release_answer(message: &Message) -> bool {
+        matches!(message, Message::RecoveryAnswer { .. })
     }
 }
 
@@ -125,6 +136,20 @@ fn write(message: &Message, to: schema::message::Builder<'_>) {
             reply.set_counter(context.counter);
             reply.set_at(at.0);
         }
+        Message::Ping(ping) => packed::write_ping(*ping, to.init_read_index()),
+        Message::PingReply { ping, sync } => {
+            packed::write_ping_reply(*ping, *sync, to.init_read_index_reply());
+        }
+        Message::Report(report) => packed::write_report(report, to.init_read_index_reply()),
+        Message::RecoveryQuestion { nonce } => {
+            packed::write_recovery_question(*nonce, to.init_append_entries_reply());
+        }
+        Message::RecoveryAnswer { nonce, answer } => {
+            packed::write_recovery_answer(*nonce, answer, to.init_append_entries_reply());
+        }
+        Message::Reminder { term, entry } => {
+            packed::write_reminder(*term, *entry, to.init_append_entries_reply());
+        }
     }
 }
 
@@ -191,6 +216,9 @@ fn read(from: schema::message::WhichReader<'_>) -> Result<Message, CodecError> {
         Which::TimeoutNow(value) => Message::TimeoutNow { term: term(value)? },
         Which::ReadIndex(read_index) => {
             let read_index = read_index?;
+            if read_index.get_term() == PACKED_TERM {
+                return Ok(packed::read_ping(read_index));
+            }
             let (incarnation, counter) = (read_index.get_incarnation(), read_index.get_counter());
             Message::ReadIndex {
                 term: term(read_index.get_term())?,
@@ -199,6 +227,9 @@ fn read(from: schema::message::WhichReader<'_>) -> Result<Message, CodecError> {
         }
         Which::ReadIndexReply(reply) => {
             let reply = reply?;
+            if reply.get_term() == PACKED_TERM {
+                return packed::read_measurement(reply);
+            }
             let (incarnation, counter) = (reply.get_incarnation(), reply.get_counter());
             Message::ReadIndexReply {
                 term: term(reply.get_term())?,
@@ -237,6 +268,9 @@ fn read_install(install: schema::install_snapshot::Reader<'_>) -> Result<Message
 fn read_append_reply(
     reply: schema::append_entries_reply::Reader<'_>,
 ) -> Result<Message, CodecError> {
+    if reply.get_term() == PACKED_TERM {
+        return packed::read_recovery(reply);
+    }
     let result = match reply.which()? {
         schema::append_entries_reply::Matched(matched) => AppendResult::Matched(index(matched)?),
         schema::append_entries_reply::Stale(()) => AppendResult::Stale,

@@ -1,10 +1,12 @@
 //! Messages survive the wire, and any other input is an error.
 
+mod packed;
+
 use std::time::Duration;
 
 use bytes::Bytes;
-use capnp::message::{Builder, Reader, ReaderOptions, SegmentArray};
-use capnp::{Word, serialize};
+use capnp::message::{Builder, ReaderOptions};
+use capnp::serialize;
 
 use crate as peer_messages;
 use kvraft_codec::CodecError;
@@ -136,8 +138,8 @@ fn batch() -> Batch {
     }));
     for applied in [None, Some((Term(3), LogIndex(12)))] {
         messages.extend(responses().into_iter().map(|response| {
-            let ticket = RequestId(u64::MAX);
-            PeerMessage::RelayReply { ticket, response, applied }
+            let ticket = RequestId(u64::MAX >> 1);
+            PeerMessage::ForwardReply { ticket, response, applied }
         }));
     }
     let entry = Entry { term: Term(3), index: LogIndex(9), payload: Payload::Noop };
@@ -171,6 +173,7 @@ fn batch() -> Batch {
             chunk: SnapshotChunk { data: Bytes::from_static(b"part"), done: true },
         },
     ]);
+    messages.extend(packed::samples().into_iter().map(|(message, _)| message));
     Batch { cluster: ClusterId(u64::MAX), from: NodeId(1), to: NodeId(2), messages }
 }
 
@@ -189,7 +192,7 @@ fn decode(bytes: &[u8]) -> Result<Batch, CodecError> {
 }
 
 #[test]
-fn an_older_program_sees_no_message_of_a_byzantine_read() {
+fn the_messages_of_a_byzantine_read_are_optional() {
     use kvraft_simplex::{Digest, Message, Simplex};
     let nonce = Digest([7; 32]);
     let messages = [
@@ -249,46 +252,15 @@ fn oversized_batches_and_requests_are_refused() {
     let many = Batch { messages: vec![reply; peer_messages::MAX_MESSAGES + 1], ..batch() };
     assert!(decode(&encode(&many)).unwrap_err().to_string().contains("the limit is 4096"));
     let command = Bytes::from(vec![0; client_messages::MAX_REQUEST_BYTES + 1]);
-    let relay = PeerMessage::Relay {
+    let forward = PeerMessage::Relay {
         ticket: RequestId(1),
         term: Term(3),
         request: Request::Write { command },
         timeout: Duration::from_secs(1),
         trace: None,
     };
-    let large = Batch { messages: vec![relay], ..batch() };
+    let large = Batch { messages: vec![forward], ..batch() };
     assert!(decode(&encode(&large)).unwrap_err().to_string().contains("16252929 bytes"));
-}
-
-/// An older program answers a forwarded request without the index that it has applied. (The
-/// canonical form of a message lacks zero fields at the end of a struct, like the message of an
-/// older program.)
-#[test]
-fn an_older_program_answers_a_relay() {
-    let response = Response::Written(Bytes::from_static(b"outcome"));
-    let reply = PeerMessage::RelayReply { ticket: RequestId(7), response, applied: None };
-    let batch = Batch { messages: vec![reply], ..batch() };
-    let mut message = Builder::new_default();
-    let route = (batch.cluster, batch.from, batch.to);
-    peer_messages::write_batch::<Raft>(route, batch.messages.iter(), message.init_root());
-    let canonical = message.into_reader().canonicalize().unwrap();
-    let segments = [Word::words_to_bytes(&canonical)];
-    assert!(segments[0].len() + 16 < encode(&batch).len(), "two fields are omitted");
-    let message = Reader::new(SegmentArray::new(&segments), ReaderOptions::new());
-    assert_eq!(peer_messages::read_batch(message.get_root().unwrap()), Ok(batch));
-}
-
-/// A program without support for leases reads a lease request as an empty query. It must refuse
-/// only that request, not the whole batch.
-#[test]
-fn an_older_program_refuses_a_lease_request() {
-    let mut message = Builder::new_default();
-    let question = Request::Lease { id: LeaseId(7), ask: LeaseRequest::KeepAlive };
-    client_messages::write_request(&question, Duration::from_secs(1), None, message.init_root());
-    let request: client_capnp::request::Reader<'_> = message.get_root_as_reader().unwrap();
-    let Ok(client_capnp::request::Read(read)) = request.which() else { panic!("not a read") };
-    assert!(!read.get_stale());
-    assert!(kvraft_kv::Query::decode(read.get_query().unwrap()).is_err());
 }
 
 #[test]

@@ -63,7 +63,7 @@ impl MemberState {
         self.generation.ancestors.contains(&cluster)
     }
 
-    /// Returns the end of this member's log. Programs before 0.1.2 do not describe it.
+    /// Returns the end of this member's log, unless the member does not run.
     pub fn last_entry(&self) -> Option<(Term, LogIndex)> {
         self.acknowledged.get(&self.node).copied()
     }

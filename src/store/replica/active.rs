@@ -11,8 +11,7 @@ use super::auto_compaction::AutoCompactor;
 use super::context::Context;
 use super::core_driver::CoreDriver;
 use super::divergence::DivergenceDetector;
-use super::forward::{ends_forward, is_awaited};
-use super::forward_message::ForwardMessage;
+use super::forward::is_awaited;
 use super::pending::{Origin, PendingRequest};
 use super::repair_responder::{EntryRequest, RepairResponder};
 use super::router::Router;
@@ -41,6 +40,8 @@ pub struct ActiveReplica<C: Consensus, D: Disk> {
     divergence: DivergenceDetector,
     compactor: AutoCompactor,
     publisher: AttributePublisher,
+    /// True if the core was last told that the disk is full.
+    is_disk_full: bool,
     /// First and last of the entries removed most recently because they conflicted with the
     /// leader's log.
     removed: Option<(LogIndex, LogIndex)>,
@@ -85,6 +86,7 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
                 heartbeat_interval,
                 options.announcement,
             ),
+            is_disk_full: false,
             removed: None,
             observations: None,
             cx,
@@ -98,9 +100,7 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
         match event {
             Event::Elapsed => {
                 if self.core().next_deadline().is_some_and(|deadline| deadline <= now) {
-                    if let Some(message) = self.core().disk_hint(self.log.status().full) {
-                        self.step(Input::Receive { from: self.cx.id, message });
-                    }
+                    self.report_disk();
                     self.step(Input::Elapsed);
                 }
                 if self.log.next_deadline().is_some_and(|deadline| deadline <= now) {
@@ -131,6 +131,8 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
                 }
             }
             Event::Campaign => self.step(Input::Campaign),
+            Event::LeaderExited { term } => self.step(Input::LeaderExited { term }),
+            Event::DiscardLog => snapshots.discard_covered_entries(),
             Event::Stop => {
                 cx.stopping = true;
                 router.admin.transfer_before_shutdown(cx);
@@ -203,6 +205,15 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
         }
     }
 
+    /// Tells the core if the disk has filled up, or has room again.
+    fn report_disk(&mut self) {
+        let is_full = self.log.status().full;
+        if is_full != self.is_disk_full {
+            self.is_disk_full = is_full;
+            self.step(Input::DiskChanged { is_full });
+        }
+    }
+
     /// Lets each part add to the turn's batch.
     fn collect_proposals(&mut self) {
         if self.router.lessor.maintain(&mut self.cx, self.installer.index().is_some()) {
@@ -265,15 +276,29 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
                 // The leader repeats the message until there is room.
                 bytes @ 1.. if !cx.ask_for_room(bytes) => cx.counters.dropped_for_space += 1,
                 _ => {
-                    if from != cx.id && C::is_planned_change(&message) {
+                    if C::is_planned_change(&message) {
                         router.forwards.note_planned_change(cx);
                     }
                     self.step(Input::Receive { from, message })
                 }
             },
-            PeerMessage::Relay { .. } | PeerMessage::RelayReply { .. } => {
-                if let Some(message) = ForwardMessage::decode(message) {
-                    self.on_forward_message(from, message);
+            PeerMessage::Relay { ticket, term, request, timeout, trace } => {
+                if router.forwards.is_new(cx, (from, ticket), &request, term) {
+                    let origin = Origin::Peer { node: from, ticket };
+                    let pending = PendingRequest::new(cx.now, origin, request, timeout, trace);
+                    router.begin(cx, pending, || log.status().full);
+                }
+            }
+            PeerMessage::ForwardReply { ticket, response, applied } => {
+                self.end_forward(from, ticket, response, applied);
+            }
+            PeerMessage::ForwardQuestion { ticket, term } => {
+                router.forwards.answer_question(cx, (from, ticket), term);
+            }
+            PeerMessage::ForwardUnknown { ticket, why, applied } => {
+                // Only a write ends with a restart. Any other request goes to the next leader.
+                if cx.pending.get(ticket).is_none_or(|pending| pending.request.is_write()) {
+                    self.end_forward(from, ticket, Response::Unknown(why), applied);
                 }
             }
             PeerMessage::StateHash { index, hash } => {
@@ -300,29 +325,18 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
         }
     }
 
-    fn on_forward_message(&mut self, from: NodeId, message: ForwardMessage) {
-        let Self { cx, router, log, .. } = self;
-        match message {
-            ForwardMessage::Forward { id, term, request, timeout, trace } => {
-                if router.forwards.is_new(cx, (from, id), &request, term) {
-                    let origin = Origin::Peer { node: from, ticket: id };
-                    let pending = PendingRequest::new(cx.now, origin, request, timeout, trace);
-                    router.begin(cx, pending, || log.status().full);
-                }
-            }
-            ForwardMessage::Question { id, term } => {
-                router.forwards.answer_question(cx, (from, id), term);
-            }
-            ForwardMessage::QuestionReply { id, response, .. }
-                if !ends_forward(cx, id, &response) => {}
-            ForwardMessage::Reply { id, response, applied }
-            | ForwardMessage::QuestionReply { id, response, applied } => {
-                for retry in router.forwards.large_writes.end(from, id) {
-                    self.on_forward_reply(from, retry, response.clone(), applied);
-                }
-                self.on_forward_reply(from, id, response, applied);
-            }
+    /// Passes the outcome of a forward to its request, and to the retries that wait for it.
+    fn end_forward(
+        &mut self,
+        from: NodeId,
+        request_id: RequestId,
+        response: Response,
+        applied: Option<(Term, LogIndex)>,
+    ) {
+        for retry in self.router.forwards.large_writes.end(from, request_id) {
+            self.on_forward_reply(from, retry, response.clone(), applied);
         }
+        self.on_forward_reply(from, request_id, response, applied);
     }
 
     fn on_forward_reply(

@@ -4,7 +4,6 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use crate::forward_message::ForwardMessage;
 use crate::latency_samples::Samples;
 use crate::pending::{Origin, PendingRequests, Stage};
 use crate::recent_responses::RecentResponses;
@@ -162,7 +161,7 @@ impl<C: Consensus> Context<C> {
     /// Sends a response to a node's forward, without keeping it.
     pub(crate) fn reply(&mut self, node: NodeId, ticket: RequestId, response: Response) {
         let applied = Some((self.term, self.state.index()));
-        self.send(node, ForwardMessage::Reply { id: ticket, response, applied }.encode());
+        self.send(node, PeerMessage::ForwardReply { ticket, response, applied });
     }
 
     /// Answers a pending request.

@@ -36,9 +36,9 @@ mod questions;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::PeerMessage;
 use super::context::Context;
 use super::forward_filter::ForwardFilter;
-use super::forward_message::ForwardMessage;
 use super::pending::{Origin, Stage};
 use kvraft_consensus::Consensus;
 use kvraft_known_bugs::PeerBug;
@@ -116,7 +116,7 @@ impl Forwards {
         term: Term,
     ) -> bool {
         if request.is_write() && !self.remembers(term) {
-            cx.reply(node, id, leader_restarted(cx.id));
+            cx.reply(node, id, Response::Unknown(leader_restarted(cx.id)));
             return false;
         }
         // A copy gets no response of its own, because the first one may still take effect.
@@ -137,8 +137,9 @@ impl Forwards {
     ) {
         // An earlier run may have accepted the write, so a refusal could be false.
         if !self.remembers(term) {
-            let (response, applied) = (leader_restarted(cx.id), Some((cx.term, cx.state.index())));
-            return cx.send(node, ForwardMessage::QuestionReply { id, response, applied }.encode());
+            let why = leader_restarted(cx.id);
+            let applied = Some((cx.term, cx.state.index()));
+            return cx.send(node, PeerMessage::ForwardUnknown { ticket: id, why, applied });
         }
         let origin = Origin::Peer { node, ticket: id };
         if cx.pending.contains(origin) {
@@ -242,7 +243,7 @@ impl Forwards {
         let late = cx.pending.forwarded().take_while(|(id, ..)| *id <= last_late);
         let late = late.map(|(id, to, term)| (self.large_writes.forward_of(id), (to, term)));
         for (id, (to, term)) in self.questions.select(cx.now, timeout, late.collect()) {
-            cx.send(to, ForwardMessage::Question { id, term }.encode());
+            cx.send(to, PeerMessage::ForwardQuestion { ticket: id, term });
         }
     }
 }
@@ -250,41 +251,11 @@ impl Forwards {
 /// Returns true if a client waits for a response of `from` to this request.
 pub(super) fn is_awaited(cx: &Context<impl Consensus>, from: NodeId, id: RequestId) -> bool {
     let stage = cx.pending.get(id).map(|pending| pending.stage);
-    matches!(stage, Some(Stage::Relayed { to, .. }) if to == from)
+    matches!(stage, Some(Stage::Forwarded { to, .. }) if to == from)
 }
 
-/// Returns true if the `response` to a question is also the outcome of the forward `id`.
-pub(super) fn ends_forward(
-    cx: &Context<impl Consensus>,
-    id: RequestId,
-    response: &Response,
-) -> bool {
-    // An older leader refuses the question itself. The write may still take effect there.
-    let has_restarted = matches!(response, Response::Unknown(_));
-    // Only a write ends with a restart. Any other request goes to the next leader.
-    has_restarted && cx.pending.get(id).is_none_or(|pending| pending.request.is_write())
-}
-
-impl ForwardMessage {
-    /// Returns the reply of `node`, which has restarted and answers requests with `refusal` so far.
-    pub(super) fn reply_after_restart(self, node: NodeId, refusal: Response) -> Option<Self> {
-        let unknown = leader_restarted(node);
-        match self {
-            ForwardMessage::Forward { id, request, .. } => {
-                let response = if request.is_write() { unknown } else { refusal };
-                Some(ForwardMessage::Reply { id, response, applied: None })
-            }
-            ForwardMessage::Question { id, .. } => {
-                Some(ForwardMessage::QuestionReply { id, response: unknown, applied: None })
-            }
-            ForwardMessage::Reply { .. } | ForwardMessage::QuestionReply { .. } => None,
-        }
-    }
-}
-
-/// Returns the response to a write that `leader` may have accepted before it restarted.
-fn leader_restarted(leader: NodeId) -> Response {
-    Response::Unknown(format!(
-        "the write was forwarded to the leader, node {leader}, which has restarted since"
-    ))
+/// Returns why the outcome is unknown of a write that `leader` may have accepted before it
+/// restarted.
+pub(super) fn leader_restarted(leader: NodeId) -> String {
+    format!("the write was forwarded to the leader, node {leader}, which has restarted since")
 }

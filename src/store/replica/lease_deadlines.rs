@@ -157,7 +157,6 @@ impl LeaseDeadlines {
     }
 
     /// Returns all leases with their ends.
-    #[doc(hidden)]
     pub fn ends(&self) -> Vec<(Duration, LeaseId)> {
         self.timers.iter().map(|(id, lifetime)| (lifetime.end, *id)).collect()
     }

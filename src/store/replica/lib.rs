@@ -42,7 +42,6 @@ mod deprecated;
 pub mod divergence;
 pub mod forward;
 mod forward_filter;
-mod forward_message;
 mod latency_samples;
 pub mod lease_deadlines;
 pub mod lease_keep_alive;
@@ -75,8 +74,6 @@ pub mod transport;
 pub mod upgrade;
 pub mod witnessed_repair;
 
-#[doc(hidden)]
-pub use forward_message::ForwardMessage;
 pub use latency_samples::{Samples, Stopwatch};
 pub use message::*;
 pub use observation::Observation;
@@ -260,7 +257,6 @@ impl<C: Consensus, D: Disk> Replica<C, D> {
     }
 
     /// Sets the limits for which [`Options`] has no field.
-    #[doc(hidden)]
     pub fn set_limits(&mut self, limits: Limits) {
         self.limits = limits;
         if let Some(running) = self.running_mut() {
@@ -419,8 +415,7 @@ impl<C: Consensus, D: Disk> Replica<C, D> {
     }
 }
 
-/// Methods for the node and the simulator, which the released library omits.
-#[doc(hidden)]
+/// Methods for the node and the simulator.
 impl<C: Consensus, D: Disk> Replica<C, D> {
     /// Lets the core of the replica [adapt its timeouts](Consensus::adapt_timeouts). The call must
     /// come before the first event.
@@ -478,13 +473,6 @@ impl<C: Consensus, D: Disk> Replica<C, D> {
             ReplicaPhase::Running(running) => running.cx.notices.take(),
             ReplicaPhase::Repairing(repairing) => repairing.notices.take(),
             ReplicaPhase::Failed => Vec::new(),
-        }
-    }
-
-    /// Discards all entries that the newest snapshot covers, so that a follower that lags needs it.
-    pub fn discard_covered_entries(&mut self) {
-        if let ReplicaPhase::Running(running) = &mut self.phase {
-            running.snapshots.discard_covered_entries();
         }
     }
 

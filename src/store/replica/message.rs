@@ -25,6 +25,11 @@ pub enum Event<M> {
     Order { ticket: RequestId, order: AdminRequest, timeout: Duration },
     /// Request to start an election now.
     Campaign,
+    /// Hint that the leader of `term` seems to have exited. It may be late or wrong.
+    LeaderExited { term: Term },
+    /// Request to discard all entries that the newest snapshot covers, so that a follower that lags
+    /// needs the snapshot.
+    DiscardLog,
     /// Request to stop. The replica refuses new requests, answers those in flight, and hands over
     /// its leadership.
     Stop,
@@ -62,8 +67,14 @@ pub enum PeerMessage<M> {
     },
     /// Response to a forward. `applied` holds the sender's term and the last index that the sender
     /// had applied. The receiver passes on the success of a write only after it has applied that
-    /// index as well. `applied` is `None` from older programs and from nodes that repair their log.
-    RelayReply { ticket: RequestId, response: Response, applied: Option<(Term, LogIndex)> },
+    /// index as well. `applied` is `None` from a node that repairs its log.
+    ForwardReply { ticket: RequestId, response: Response, applied: Option<(Term, LogIndex)> },
+    /// Question to the leader of `term` about a forward whose response is late: see
+    /// [`forward`](super::forward).
+    ForwardQuestion { ticket: RequestId, term: Term },
+    /// Answer to a question from a node that cannot tell the outcome of the forward, because it has
+    /// restarted. `why` is for the client, and `applied` is as in a response.
+    ForwardUnknown { ticket: RequestId, why: String, applied: Option<(Term, LogIndex)> },
     /// State hash of the sender at `index`: see [`divergence`](super::divergence).
     StateHash { index: LogIndex, hash: u128 },
     /// Newest version of the state machine that the sender's program supports: see
@@ -73,8 +84,7 @@ pub enum PeerMessage<M> {
     /// term, if known.
     RepairRequest { index: LogIndex, term: Option<Term> },
     /// Response to a repair request. `applied_term` is the term of the last entry that the sender
-    /// has applied, and `is_committed` is true if it has applied the entry. Version 0.1 reports
-    /// neither, which reads as zero and false.
+    /// has applied, and `is_committed` is true if it has applied the entry.
     RepairReply { index: LogIndex, verdict: RepairVerdict, applied_term: Term, is_committed: bool },
     /// Request for part of a snapshot that covers the entry `covers`, which is damaged at the
     /// sender and compacted elsewhere. `snapshot` and `offset` continue a transfer; without

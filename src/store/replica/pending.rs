@@ -7,7 +7,7 @@
 //!
 //! ```text
 //!               another replica leads                 the answer
-//!   Waiting ─────────────────────────────► Relayed ──────────────►
+//!   Waiting ─────────────────────────────► Forwarded ──────────►
 //!      │ ▲                                    │
 //!      │ └─────── the leader refused it ──────┘
 //!      │ this replica leads
@@ -60,7 +60,7 @@ pub enum Stage {
     /// Waits until a leader is known. The request has not been sent anywhere.
     Waiting,
     /// Was forwarded to the leader, and waits for its response.
-    Relayed { to: NodeId, term: Term },
+    Forwarded { to: NodeId, term: Term },
     /// Waits in this turn's batch of proposals, or is held by a core that is handing over the
     /// leadership. The request may still enter the log.
     Proposing,
@@ -163,7 +163,9 @@ impl PendingRequests {
             Stage::Waiting => self.waiting.insert(request_id),
             Stage::Proposed { index, term } => self.proposed.insert((index, term, request_id)),
             Stage::Applying { at } => self.applying.insert((at, request_id)),
-            Stage::Relayed { .. } | Stage::Proposing | Stage::Confirming | Stage::Deciding => true,
+            Stage::Forwarded { .. } | Stage::Proposing | Stage::Confirming | Stage::Deciding => {
+                true
+            }
         };
         assert!(is_new, "request {request_id} is in two stages");
     }
@@ -173,7 +175,9 @@ impl PendingRequests {
             Stage::Waiting => self.waiting.remove(&request_id),
             Stage::Proposed { index, term } => self.proposed.remove(&(index, term, request_id)),
             Stage::Applying { at } => self.applying.remove(&(at, request_id)),
-            Stage::Relayed { .. } | Stage::Proposing | Stage::Confirming | Stage::Deciding => true,
+            Stage::Forwarded { .. } | Stage::Proposing | Stage::Confirming | Stage::Deciding => {
+                true
+            }
         };
         assert!(was_indexed, "request {request_id} would have stayed in {stage:?} forever");
     }
@@ -203,7 +207,7 @@ impl PendingRequests {
     /// Returns the forwarded requests in order, each with its recipient and term.
     pub(crate) fn forwarded(&self) -> impl DoubleEndedIterator<Item = (RequestId, NodeId, Term)> {
         self.requests.iter().filter_map(|(request_id, pending)| match pending.stage {
-            Stage::Relayed { to, term } => Some((*request_id, to, term)),
+            Stage::Forwarded { to, term } => Some((*request_id, to, term)),
             _ => None,
         })
     }
@@ -281,17 +285,17 @@ impl PendingRequest {
                 "the write is in the log at index {index} of term {term}, but no majority \
                  confirmed it in time",
             )),
-            Stage::Relayed { to, .. } if write => Response::Unknown(format!(
+            Stage::Forwarded { to, .. } if write => Response::Unknown(format!(
                 "the write was forwarded to node {to}, the leader, which did not answer in time",
             )),
-            Stage::Relayed { to, .. } if keeps_alive => Response::Unknown(format!(
+            Stage::Forwarded { to, .. } if keeps_alive => Response::Unknown(format!(
                 "the keep-alive was forwarded to node {to}, the leader, which did not answer in \
                  time",
             )),
             Stage::Deciding => Response::Unknown(
                 "a pending revocation or checkpoint of the lease was not decided in time".into(),
             ),
-            Stage::Relayed { to, .. } => refused(
+            Stage::Forwarded { to, .. } => refused(
                 TimedOut,
                 &format!("node {to}, the leader, did not answer the read in time"),
             ),

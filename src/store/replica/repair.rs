@@ -53,7 +53,7 @@ use std::time::Duration;
 
 use super::active::ActiveReplica;
 use super::context::Context;
-use super::forward_message::ForwardMessage;
+use super::forward::leader_restarted;
 use super::repair_decision::{RepairAction, Replies};
 use super::repair_responder::{EntryRequest, RepairResponder};
 use super::snapshot_fetch::SnapshotFetch;
@@ -62,7 +62,7 @@ use super::snapshot_notice::{Notices, Replacement, SnapshotNotice};
 use super::{Event, Fatal, Options, Output, PeerMessage, RepairVerdict};
 use kvraft_consensus::{Configuration, Consensus, Entry, Payload, SnapshotMetadata};
 use kvraft_known_bugs::RepairBug;
-use kvraft_protocol::AdminResult;
+use kvraft_protocol::{AdminResult, Response};
 use kvraft_storage::{Disk, LogError, LogEvent, SegmentLog};
 use kvraft_types::{Instant, LogIndex, NodeId, Term};
 use lost_end::LostEnd;
@@ -190,7 +190,11 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
                 let result = AdminResult::Refused { leader: None, message };
                 self.outputs.push(Output::OrderDone { ticket: request_id, result });
             }
-            Event::Forget { .. } | Event::Campaign | Event::Stop => {}
+            Event::Forget { .. }
+            | Event::Campaign
+            | Event::LeaderExited { .. }
+            | Event::DiscardLog
+            | Event::Stop => {}
         }
     }
 
@@ -263,18 +267,28 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
             PeerMessage::SnapshotReply { index, term, offset, chunk } => {
                 self.on_chunk(from, (index, term), offset, chunk);
             }
-            PeerMessage::Relay { .. } => {
-                let reply = ForwardMessage::decode(message)
-                    .and_then(|message| message.reply_after_restart(self.id, self.refusal()));
-                self.outputs
-                    .extend(reply.map(|it| Output::Send { to: from, message: it.encode() }));
+            // An earlier run of this node may have accepted the write.
+            PeerMessage::Relay { ticket, request, .. } => {
+                let response = if request.is_write() {
+                    Response::Unknown(leader_restarted(self.id))
+                } else {
+                    self.refusal()
+                };
+                let message = PeerMessage::ForwardReply { ticket, response, applied: None };
+                self.outputs.push(Output::Send { to: from, message });
+            }
+            PeerMessage::ForwardQuestion { ticket, .. } => {
+                let why = leader_restarted(self.id);
+                let message = PeerMessage::ForwardUnknown { ticket, why, applied: None };
+                self.outputs.push(Output::Send { to: from, message });
             }
             PeerMessage::Consensus(message) => {
                 self.note_sender(from);
                 self.note_running_core(from, &message);
             }
             // These messages do not concern a replica that repairs its log.
-            PeerMessage::RelayReply { .. }
+            PeerMessage::ForwardReply { .. }
+            | PeerMessage::ForwardUnknown { .. }
             | PeerMessage::StateHash { .. }
             | PeerMessage::Supports { .. } => {}
         }

@@ -27,9 +27,6 @@
 //!   entry. This does not hold for a configuration, after which other voters decide.
 //! - A majority has it, and it is the founding configuration. No log can have a different first
 //!   entry, and it is never removed. The voters of the first legible configuration count.
-//!
-//! Version 0.1 does not report what it has applied. Among such peers, a decision may wait for all
-//! voters, or for their upgrade.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;

@@ -2,12 +2,12 @@
 //! leads, and otherwise to the leader.
 
 use super::Options;
+use super::PeerMessage;
 use super::admin::AdminRequests;
 use super::admission::admit;
 use super::byzantine::timed_out;
 use super::context::{Context, busy, invalid, no_leader};
 use super::forward::Forwards;
-use super::forward_message::ForwardMessage;
 use super::latency_samples::MAX_SAMPLES;
 use super::lessor::Lessor;
 use super::member_requests::Membership;
@@ -247,12 +247,12 @@ impl Router {
         let trace = pending.trace.map(|trace| trace.part_of(cx.id, id));
         let term = cx.term;
         // From here on the request may take effect, so a timeout can no longer be a refusal.
-        cx.pending.advance(id, Stage::Relayed { to, term });
+        cx.pending.advance(id, Stage::Forwarded { to, term });
         self.forwards.receiver = Some(to);
         match self.forwards.large_writes.begin(cx, (id, &request), to, timeout) {
             Some(timeout) => {
                 cx.counters.relayed += 1;
-                cx.send(to, ForwardMessage::Forward { id, term, request, timeout, trace }.encode());
+                cx.send(to, PeerMessage::Relay { ticket: id, term, request, timeout, trace });
             }
             None => cx.counters.retries_waiting += 1,
         }

@@ -124,13 +124,11 @@ pub struct RepairStatus {
 
 impl<C: Consensus, D: Disk> Replica<C, D> {
     /// Returns the end of each lease if this replica leads, so that another thread can sort them.
-    #[doc(hidden)]
     pub fn lease_ends(&self) -> Option<Vec<(std::time::Duration, LeaseId)>> {
         self.running()?.router.lessor.deadlines.as_ref().map(|deadlines| deadlines.ends())
     }
 
     /// Returns the numbers of log segments begun and deleted since the start.
-    #[doc(hidden)]
     pub fn segment_turnover(&self) -> (u64, u64) {
         self.running().map(|running| running.log.segment_turnover()).unwrap_or_default()
     }

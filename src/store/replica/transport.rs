@@ -16,7 +16,6 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::PeerMessage;
-use crate::forward_message::is_question;
 use kvraft_consensus::{Consensus, EntrySpan};
 use kvraft_protocol::Request;
 
@@ -56,8 +55,7 @@ pub fn is_large_forward<M>(message: &PeerMessage<M>) -> bool {
 ///
 /// A question stays in line, because it asks about the writes before it.
 pub fn may_overtake<M>(message: &PeerMessage<M>, backlog: usize) -> bool {
-    let is_request = matches!(message, PeerMessage::Relay { .. }) && !is_question(message);
-    is_request && backlog <= MAX_OVERTAKING_BYTES
+    matches!(message, PeerMessage::Relay { .. }) && backlog <= MAX_OVERTAKING_BYTES
 }
 
 /// True if urgent messages must bypass a connection with this many undelivered bytes.
@@ -135,17 +133,25 @@ impl<C: Consensus> ResendFilter<C> {
 }
 
 fn is_copy<M: PartialEq>(sent: &PeerMessage<M>, message: &PeerMessage<M>) -> bool {
-    use PeerMessage::RelayReply;
+    use PeerMessage::{ForwardReply, ForwardUnknown};
     match (sent, message) {
         // A repeated response names a newer index.
-        (RelayReply { ticket: first, .. }, RelayReply { ticket, .. }) => first == ticket,
+        (ForwardReply { ticket: first, .. }, ForwardReply { ticket, .. })
+        | (ForwardUnknown { ticket: first, .. }, ForwardUnknown { ticket, .. }) => first == ticket,
         _ => sent == message,
     }
 }
 
 fn may_be_repeated<M>(message: &PeerMessage<M>) -> bool {
-    use PeerMessage::{Consensus, RelayReply, RepairReply, SnapshotReply};
-    matches!(message, Consensus(_) | RelayReply { .. } | SnapshotReply { .. } | RepairReply { .. })
+    use PeerMessage::{Consensus, ForwardReply, ForwardUnknown, RepairReply, SnapshotReply};
+    matches!(
+        message,
+        Consensus(_)
+            | ForwardReply { .. }
+            | ForwardUnknown { .. }
+            | SnapshotReply { .. }
+            | RepairReply { .. }
+    )
 }
 
 #[cfg(test)]

@@ -97,7 +97,7 @@ impl Simplex {
 
     /// Compares this node with the reports of its peers, for a health check. Returns `None` until
     /// it has heard from a quorum. The claims of `f` peers are ignored, because they may be lies.
-    pub(crate) fn standing(&self) -> Option<GroupCommit> {
+    pub(crate) fn reported_commit(&self) -> Option<GroupCommit> {
         let (mut times, mut views): (Vec<_>, Vec<_>) =
             self.catch_up.reports.values().copied().unzip();
         times.sort_unstable();

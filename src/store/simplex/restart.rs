@@ -42,7 +42,7 @@ use crate::{
 /// First bytes of an encoded hard state. The last one is the version of the format.
 const MAGIC: &[u8] = b"simplex votes\x01";
 
-/// Last byte of the hard state of a node that has lost votes. An older program refuses it.
+/// Last byte of the hard state of a node that has lost votes.
 const LOST_VOTES: u8 = 1;
 
 /// Persistent state besides the log.

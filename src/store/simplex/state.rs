@@ -90,6 +90,8 @@ impl Consensus for Simplex {
             Input::Elapsed if now >= self.heartbeat_due => self.heartbeat(now),
             // Only a certificate proves a commit.
             Input::Elapsed | Input::Committed { .. } => {}
+            // The turns of the proposers end by timeouts alone.
+            Input::LeaderExited { .. } | Input::DiskChanged { .. } => {}
             Input::Receive { from, message } => self.receive(now, from, message),
             Input::Propose(proposals) => self.submit_commands(now, proposals),
             Input::Read { ticket } => self.submit_read(ticket),
@@ -211,7 +213,7 @@ impl Consensus for Simplex {
     }
 
     fn group_commit(&self) -> Option<GroupCommit> {
-        self.standing()
+        self.reported_commit()
     }
 
     fn checkpoint(&self) -> Checkpoint {

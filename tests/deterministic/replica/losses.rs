@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kvraft::consensus::raft::Message;
 use kvraft::link::Policy;
-use kvraft::replica::{Event, PeerMessage, RefusalReason, Request, Response};
+use kvraft::replica::{Event, PeerMessage, Request, Response};
 use kvraft::types::NodeId;
 
 use crate::replica::clients::{get, put};
@@ -27,7 +27,7 @@ fn time(world: &mut World, id: NodeId, request: Request) -> TestResult<Duration>
     }
 }
 
-/// Runs until a forward or a question is on its way, and takes it from the network.
+/// Runs until a forward is on its way, and takes it from the network.
 fn intercept_forward(world: &mut World) -> TestResult<PeerMessage<Message>> {
     let limit = world.now() + SECOND;
     loop {
@@ -93,23 +93,5 @@ fn a_forward_that_arrives_after_its_replacement_is_ignored_even_after_a_restart(
     world.turn(leader, late)?;
     world.idle(SECOND)?;
     assert_eq!(revision(&world, leader), before + 1);
-    Ok(())
-}
-
-/// Such a leader may still accept the write itself.
-#[test]
-fn an_older_leaders_refusal_of_a_question_reaches_no_client() -> TestResult {
-    let (mut world, leader) = group(3, 1)?;
-    let follower = NodeId(leader.0 % 3 + 1);
-    world.send(follower, put(b"v"), LONG)?;
-    let write = intercept_forward(&mut world)?;
-    let PeerMessage::Relay { ticket, .. } = intercept_forward(&mut world)? else { unreachable!() };
-    for why in [RefusalReason::Invalid, RefusalReason::Stopping] {
-        let response = Response::Refused { why, message: String::new() };
-        let message = PeerMessage::RelayReply { ticket, response, applied: None };
-        world.turn(follower, Event::Peer { from: leader, message })?;
-    }
-    world.turn(leader, Event::Peer { from: follower, message: write })?;
-    assert!(matches!(world.receive(SECOND)?, Response::Written(_)));
     Ok(())
 }

@@ -7,7 +7,7 @@
 //!
 //! # Rule
 //! 1. Every voter reports its **commit time**: a leader measures its real commits, and the others
-//!    estimate from [pings](crate::raft::probe) how long they would need.
+//!    estimate from [pings](crate::raft::ping) how long they would need.
 //! 2. A leader that stays clearly slower than another voter [transfers](crate::raft::transfer) its
 //!    leadership, and so does one whose disk is full.
 //! 3. The handover has proved right if the successor stays much faster for ten seconds, or until
@@ -80,7 +80,6 @@ fn is_much_longer(time: Duration, than: Duration) -> bool {
 }
 
 /// Results of a server's latest period, which it sends to its peers.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Report {
     /// The sender's commit time; `None` if it could not commit.
@@ -98,7 +97,6 @@ pub struct Report {
 }
 
 /// Speed of a slow leader.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Baseline {
     pub commit: Duration,

@@ -7,7 +7,7 @@
 //! steps down before its first response.
 //!
 //! # Rule
-//! Servers measure the round trip to each other with [pings](crate::raft::probe), and each server
+//! Servers measure the round trip to each other with [pings](crate::raft::ping), and each server
 //! times its own disk. The shortest timeout is **twice the latency of what the server waits for**:
 //!
 //! | server | waits for | latency |

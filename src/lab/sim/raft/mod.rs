@@ -15,7 +15,7 @@ use crate::coverage::CoverageEvent;
 use crate::format::PRINTER;
 use crate::properties::{Properties, PropertyResult, durability};
 use election_safety::ElectionSafety;
-use kvraft_consensus::raft::{AppendResult, HardState, Message, Named, Raft};
+use kvraft_consensus::raft::{AppendResult, HardState, Message, Raft};
 use kvraft_consensus::{Entry, Persist};
 use kvraft_known_bugs::Bug;
 use kvraft_types::{Instant, LogIndex, NodeId, Term};
@@ -87,7 +87,6 @@ impl SimulatedCore for Raft {
     }
 
     fn coverage_of(message: &Message) -> Option<CoverageEvent> {
-        let Named::Raft(message) = Named::from_peer(message) else { return None };
         match message {
             Message::RequestVote { .. } => Some(CoverageEvent::Election),
             Message::PreVote { .. } => Some(CoverageEvent::PreVote),
@@ -112,18 +111,13 @@ impl SimulatedCore for Raft {
         PRINTER.raft_message(message)
     }
 
-    fn describe_hint(message: &Message) -> String {
-        PRINTER.raft_hint(message)
-    }
-
     fn is_notable(message: &Message) -> bool {
-        let Named::Raft(message) = Named::from_peer(message) else { return false };
         match message {
             Message::AppendEntries { entries, .. } => !entries.is_empty(),
             Message::AppendEntriesReply { result, .. } => {
                 matches!(result, AppendResult::Conflict { .. })
             }
-            _ => true,
+            _ => message.term().is_some(),
         }
     }
 

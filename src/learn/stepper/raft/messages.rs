@@ -1,6 +1,6 @@
 //! Raft's messages in words.
 
-use kvraft_consensus::raft::{AppendResult, Message, SnapshotResult};
+use kvraft_consensus::raft::{AppendResult, Message, RecoveryAnswer, SnapshotResult};
 use kvraft_types::{LogIndex, Term};
 
 use crate::entry_text::content;
@@ -32,6 +32,10 @@ pub fn label(message: &Message) -> String {
         Message::TimeoutNow { .. } => "TimeoutNow",
         Message::ReadIndex { .. } => "ReadIndex",
         Message::ReadIndexReply { at, .. } => return format!("read at {at}"),
+        Message::Ping(_) | Message::PingReply { .. } | Message::Report(_) => "measurement",
+        Message::RecoveryQuestion { .. }
+        | Message::RecoveryAnswer { .. }
+        | Message::Reminder { .. } => "recovery",
     };
     name.to_owned()
 }
@@ -92,6 +96,19 @@ pub fn text(message: &Message) -> String {
         Message::TimeoutNow { .. } => "Start an election now.".into(),
         Message::ReadIndex { .. } => "How much must I apply before a read?".into(),
         Message::ReadIndexReply { at, .. } => format!("Apply entry {at} before your read."),
+        Message::Ping(_) => "Answer at once.".into(),
+        Message::PingReply { .. } => "I answer your ping.".into(),
+        Message::Report(_) => "This is my speed.".into(),
+        Message::RecoveryQuestion { .. } => "I have lost data. Where does your log end?".into(),
+        Message::RecoveryAnswer { answer: RecoveryAnswer { last: (term, index), .. }, .. } => {
+            format!("My log ends with {}.", entry(index, term))
+        }
+        Message::Reminder { entry: (term, index), .. } => {
+            format!("You have acknowledged {}.", entry(index, term))
+        }
     };
-    format!("Term {}: {words}", message.term())
+    match message.term() {
+        Some(term) => format!("Term {term}: {words}"),
+        None => words,
+    }
 }

@@ -88,6 +88,9 @@ fn messages() -> Vec<PeerMessage<Message>> {
         Message::TimeoutNow { term },
         Message::ReadIndex { term, context },
         Message::ReadIndexReply { term, context, at },
+        Message::Report(Box::default()),
+        Message::RecoveryQuestion { nonce: 9 },
+        Message::Reminder { term, entry: (term, at) },
     ];
     let request = Request::Read { query: Bytes::from("q"), consistency: Consistency::Linearizable };
     let timeout = std::time::Duration::from_secs(1);
@@ -95,7 +98,9 @@ fn messages() -> Vec<PeerMessage<Message>> {
     let entry = Entry { term, index: at, payload: Payload::Noop };
     let others = [
         PeerMessage::Relay { ticket: RequestId(5), term, request, timeout, trace: None },
-        PeerMessage::RelayReply { ticket: RequestId(5), response, applied: Some((term, at)) },
+        PeerMessage::ForwardReply { ticket: RequestId(5), response, applied: Some((term, at)) },
+        PeerMessage::ForwardQuestion { ticket: RequestId(5), term },
+        PeerMessage::ForwardUnknown { ticket: RequestId(5), why: "w".into(), applied: None },
         PeerMessage::StateHash { index: at, hash: 1 << 100 },
         PeerMessage::Supports { version: 2 },
         PeerMessage::RepairRequest { index: at, term: Some(term) },

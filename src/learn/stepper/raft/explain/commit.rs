@@ -57,7 +57,7 @@ fn news(step: &Step) -> Option<(NodeId, LogIndex)> {
         } => snapshot_index,
         _ => return None,
     };
-    let is_news = message.term() == step.after.term
+    let is_news = message.term() == Some(step.after.term)
         && index <= step.before.last_index
         && index > step.before.peers.get(from)?.match_index;
     is_news.then_some((*from, index))

@@ -67,9 +67,10 @@ pub fn answer(step: &Step, candidate: NodeId, request: &Message) -> Option<Elect
         });
     }
     let rival = after.voted_for.filter(|node| *node != candidate && ballot == Ballot::Vote);
+    let their_term = request.term()?;
     let objection = match rival {
-        _ if request.term() < after.term => {
-            Objection::OlderTerm { theirs: request.term(), own: after.term }
+        _ if their_term < after.term => {
+            Objection::OlderTerm { theirs: their_term, own: after.term }
         }
         Some(node) => Objection::HasVoted { node, term: after.term },
         None if theirs < own => Objection::OlderLog { theirs, own },

@@ -68,6 +68,7 @@ fn input(step: &Step) -> Option<Reason> {
         Input::Receive { from, message } => receive(step, *from, message)?,
         Input::Elapsed => timer(step)?,
         Input::Campaign => election::campaign(step)?.into(),
+        Input::LeaderExited { .. } => Election::ShortensTimeout.into(),
         Input::Propose(_) if step.effects.is_empty() => Other::HoldsWrite.into(),
         Input::Transfer { .. } if after.transfer_to != before.transfer_to => {
             let waits_for_log = !step.setup.bugs.is(Bug::TransferToLagging);
@@ -99,7 +100,7 @@ fn timer(step: &Step) -> Option<Reason> {
 }
 
 fn receive(step: &Step, from: NodeId, message: &Message) -> Option<Reason> {
-    let (theirs, own) = (message.term(), step.before.term);
+    let (theirs, own) = (message.term()?, step.before.term);
     let has_effect = |is_wanted: fn(&Effect<Raft>) -> bool| step.effects.iter().any(is_wanted);
     Some(match *message {
         Message::PreVote { .. } | Message::RequestVote { .. } => {
@@ -123,7 +124,6 @@ fn receive(step: &Step, from: NodeId, message: &Message) -> Option<Reason> {
             };
             Snapshot::GetsPart { index, offset, part }.into()
         }
-        Message::TimeoutNow { .. } if from == step.after.id => Election::ShortensTimeout.into(),
         Message::TimeoutNow { .. } => Other::IsAskedToTakeOver { leader: from }.into(),
         Message::ReadIndexReply { .. }
             if has_effect(|it| matches!(it, Effect::ServeRead { .. })) =>
@@ -149,7 +149,7 @@ fn receive(step: &Step, from: NodeId, message: &Message) -> Option<Reason> {
         Message::InstallSnapshotReply { snapshot_index: index, .. } => {
             Snapshot::LearnsInstalled { follower: from, index }.into()
         }
-        Message::PreVoteReply { .. } | Message::ReadIndex { .. } => return None,
+        _ => return None,
     })
 }
 
@@ -158,7 +158,7 @@ fn newer_term(step: &Step) -> Option<Reason> {
     let Input::Receive { message, .. } = step.input else { return None };
     // A node that is asked to take over adopts the sender's term, and then starts its own.
     let term = if after.elections_started > before.elections_started {
-        message.term()
+        message.term()?
     } else {
         after.term
     };

@@ -133,7 +133,7 @@ impl Facts<'_> {
     fn objects(&self, ballot: Ballot, objection: &Objection) -> bool {
         match *objection {
             Objection::OlderTerm { theirs, own } => {
-                Some(theirs) == self.message.map(Message::term)
+                Some(theirs) == self.message.and_then(Message::term)
                     && own == self.new.term
                     && theirs < own
             }
@@ -340,7 +340,7 @@ impl Facts<'_> {
             Other::OlderTerm { sender, theirs, own, replies } => {
                 self.is_from(sender)
                     && (!replies || self.has_sent(*sender, |_| true))
-                    && (Some(*theirs), *own) == (self.message.map(Message::term), old.term)
+                    && (Some(*theirs), *own) == (self.message.and_then(Message::term), old.term)
                     && theirs < own
             }
             // A correct core sends nothing that another one must reject.

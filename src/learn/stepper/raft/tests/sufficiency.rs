@@ -95,7 +95,7 @@ impl Facts<'_> {
 
     /// Returns the message, unless it belongs to an earlier term than the node's.
     fn current_message(&self) -> Option<&Message> {
-        self.message.filter(|it| it.term() == self.new.term)
+        self.message.filter(|it| it.term() == Some(self.new.term))
     }
 
     fn stays_leader(&self) -> bool {
@@ -105,7 +105,7 @@ impl Facts<'_> {
     /// Section 5.1: a node adopts a newer term, and refuses a message of an older one.
     fn term_decision(&self) -> Option<Decision> {
         let message = self.message?;
-        let theirs = message.term();
+        let theirs = message.term()?;
         let own = self.old.term;
         let is_ballot = matches!(
             message,
@@ -156,7 +156,7 @@ impl Facts<'_> {
         let theirs = self.request(ballot)?;
         let own = last_entry(&self.old_log);
         let candidate = self.sender?;
-        let their_term = self.message?.term();
+        let their_term = self.message?.term()?;
         let term = self.new.term;
         let vote = self.old.voted_for.filter(|_| self.old.term == term && ballot == Ballot::Vote);
         let answer = self.replies().find_map(|reply| match reply {
