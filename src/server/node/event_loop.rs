@@ -45,7 +45,7 @@ use super::clock::Clock;
 use super::in_flight::InFlightRequests;
 use super::inbox::Inbox;
 use super::metrics::NodeMetrics;
-use super::peers::Peers;
+use super::peers::{Peers, allows_old_releases};
 use super::shutdown::Shutdown;
 use super::state_change_log::StateChangeLog;
 use kvraft_consensus::Role;
@@ -177,8 +177,11 @@ impl<C: WireFormat, D: Disk> EventLoop<C, D> {
         while events < limits.turn_events
             && let Some(event) = self.inbox.pop()
         {
-            if let Event::Peer { message: PeerMessage::Consensus(message), .. } = &event {
+            if let Event::Peer { from, message: PeerMessage::Consensus(message) } = &event {
                 self.metrics.count_received(C::summarize(message));
+                if replica.state().is_some_and(|machine| allows_old_releases(machine.version())) {
+                    self.peers.borrow_mut().check_release(self.clock.true_now(), *from, message);
+                }
             }
             replica.handle(now, event);
             events += 1;

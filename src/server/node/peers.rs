@@ -3,9 +3,9 @@
 //! The log determines who the peers are and where they listen. The replica reports this at its
 //! start and after every change. But a node whose log is behind may get messages from a member that
 //! it does not know, and must be able to answer. It then uses the address that the sender has
-//! announced ([`AddressBook`]). Older programs announce none. For them, `node.toml` has the
-//! addresses of the nodes that existed at the start, and a standalone node asks the listed hosts
-//! for their ids.
+//! announced ([`AddressBook`]). The operator's addresses identify a sender with TLS, and serve if
+//! no announcement can be trusted: `node.toml` has those of the nodes that existed at the start,
+//! and a standalone node asks the listed hosts for their ids.
 //!
 //! Each peer has a [`PeerSender`](super::sender::PeerSender) task. Before it, every message passes
 //! the fault policy of the directed link ([`link`](kvraft_chaos::link)), so no message can bypass a
@@ -16,6 +16,7 @@
 
 mod identity;
 mod overtaking;
+mod release_check;
 mod routes;
 
 use std::collections::BTreeMap;
@@ -42,7 +43,10 @@ use kvraft_replica::transport::{AddressBook, ResendFilter};
 use kvraft_simplex::keys::Ed25519;
 use kvraft_types::{ClusterId, Instant, NodeId, Random};
 use overtaking::Overtaking;
+use release_check::ReleaseCheck;
 use routes::RemovalCheck;
+
+pub(crate) use release_check::allows_old_releases;
 
 const LOG_TARGET: &str = "kvraft::node::peers";
 
@@ -53,6 +57,7 @@ struct Peer<C: WireFormat> {
     resends: ResendFilter<C>,
     faults: Link<QueuedMessage<C>>,
     overtaking: Overtaking,
+    release: ReleaseCheck,
     /// Delay in slow motion.
     delay_link: Option<Link<QueuedMessage<C>>>,
     link: Rc<PeerLink<C>>,

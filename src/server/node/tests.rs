@@ -12,7 +12,7 @@ use super::send_queue::{QueuedMessage, SendQueue, SendQueueLimits};
 use super::sender::PeerSender;
 use kvraft_chaos::link::Policy;
 use kvraft_config::{Address, PeerUrls};
-use kvraft_consensus::raft::{Message, Raft};
+use kvraft_consensus::raft::{Message, Raft, RecoveryAnswer};
 use kvraft_consensus::{Configuration, Entry, Payload};
 use kvraft_net::tls::{CertificateInfo, PeerName};
 use kvraft_observe::Registry;
@@ -253,6 +253,39 @@ fn nothing_passes_a_link_that_is_cut() {
         peers.release(due);
         until(|| peer.messages.borrow().len() == 2).await;
     });
+}
+
+#[test]
+fn only_a_reachable_peer_that_ignores_questions_is_reported_as_too_old_and_only_once() {
+    let last = (Term(1), LogIndex(1));
+    let state = RecoveryAnswer { term: Term(1), last, is_leader: false, is_only_peer: false };
+    let supported = Message::RecoveryAnswer { nonce: 0, answer: state };
+    let old = Message::RequestVoteReply { term: Term(1), granted: false };
+    for (message, is_cut, expected) in [(&old, false, 1), (&old, true, 0), (&supported, false, 0)] {
+        local(async {
+            let fixture = fixture();
+            let mut peers = peers(BTreeMap::new());
+            peers.reconcile(&Configuration {
+                voters: [US, THEM].into(),
+                addresses: [(THEM, fixture.address.to_string())].into(),
+                ..Configuration::default()
+            });
+            let peer = Rc::new(Peer::default());
+            answer(fixture.listener.accept().await.unwrap(), &peer);
+            until(|| peers.links().all(|(_, link)| link.connected.get())).await;
+            if is_cut {
+                peers.set_policies(Instant::default(), [(THEM, Policy::cut())].into());
+            }
+            let mut warnings = 0;
+            for second in 1..=30 {
+                let now = Instant::from_millis(1000 * second);
+                warnings += u32::from(peers.check_release(now, THEM, message));
+                assert!(!peers.check_release(now, THEM, message), "no question is due");
+                until(|| is_cut || peer.messages.borrow().len() == second as usize).await;
+            }
+            assert_eq!(warnings, expected, "{message:?}, cut: {is_cut}");
+        });
+    }
 }
 
 #[test]

@@ -159,8 +159,8 @@ impl<C: WireFormat> Peers<C> {
                 );
             }
         }
-        let (resends, overtaking) = Default::default();
-        Peer { urls, resends, faults, overtaking, delay_link, link, task, ends_at: None }
+        let (resends, overtaking, release) = Default::default();
+        Peer { urls, resends, faults, overtaking, release, delay_link, link, task, ends_at: None }
     }
 
     fn reach(&self) -> Reach {
