@@ -1,4 +1,4 @@
-//! `kvctl`: starts and uses clusters, and injects faults into them. See [`kvraft::cli`].
+//! `kvctl`: starts and uses clusters, and injects faults into them. See [`kvraft_kvctl`].
 
 use std::process::ExitCode;
 
@@ -11,10 +11,10 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
     kvraft_process::inherited::take_over_signals();
-    let commit = option_env!("KVRAFT_PROGRAM_COMMIT").unwrap_or(kvraft::observe::COMMIT);
-    build_info::init(env!("KVRAFT_PROFILE"), commit);
+    let commit = option_env!("KVRAFT_PROGRAM_COMMIT").or(option_env!("KVRAFT_COMMIT"));
+    build_info::init(env!("KVRAFT_PROFILE"), commit.unwrap_or("unknown"));
     if cfg!(target_feature = "crt-static") {
         kvraft_net::resolver::avoid_nss_modules();
     }
-    kvraft::cli::main()
+    kvraft_kvctl::main()
 }

@@ -1,4 +1,4 @@
-//! `kvsupd`: the supervisor of one cluster. The implementation is in [`kvraft::supervisor`].
+//! `kvsupd`: the supervisor of one cluster. The implementation is in [`kvraft_supervisor`].
 
 use std::ffi::OsString;
 use std::io::IsTerminal;
@@ -7,11 +7,10 @@ use std::process::ExitCode;
 
 use clap::Parser;
 
-use kvraft::config::{ClusterConfig, ClusterDirectory, ClusterName, Home};
-use kvraft::observe::log;
-use kvraft::supervisor::{Options, SupervisorExit, guard, launch, run};
-use kvraft_observe::build_info;
+use kvraft_config::{ClusterConfig, ClusterDirectory, ClusterName, Home};
+use kvraft_observe::{build_info, log};
 use kvraft_process::{command_guard, kernel, reaper};
+use kvraft_supervisor::{Options, SupervisorExit, guard, launch, run};
 
 const EXAMPLES: &str = "\
 `kvctl cluster up` starts it for you. To run it manually:
@@ -74,8 +73,8 @@ struct Arguments {
 
 fn main() -> ExitCode {
     kvraft_process::inherited::take_over_signals();
-    let commit = option_env!("KVRAFT_PROGRAM_COMMIT").unwrap_or(kvraft::observe::COMMIT);
-    build_info::init(env!("KVRAFT_PROFILE"), commit);
+    let commit = option_env!("KVRAFT_PROGRAM_COMMIT").or(option_env!("KVRAFT_COMMIT"));
+    build_info::init(env!("KVRAFT_PROFILE"), commit.unwrap_or("unknown"));
     if cfg!(target_feature = "crt-static") {
         kvraft_net::resolver::avoid_nss_modules();
     }
@@ -103,7 +102,7 @@ fn supervise(arguments: Arguments) -> anyhow::Result<()> {
     if let Some((program, rest)) = arguments.reap.split_first() {
         std::process::exit(runtime.block_on(reaper::run(program, rest))?.into());
     }
-    let filter = tracing_subscriber::EnvFilter::try_new(&arguments.log)?;
+    let filter = log::filter(&arguments.log)?;
     // Only the owner may access the cluster's files and sockets, including those that nodes create.
     nix::sys::stat::umask(nix::sys::stat::Mode::from_bits_truncate(0o077));
     let directory =

@@ -37,26 +37,11 @@
 //! - **Torn tail**: an incomplete write at the end of the log after a crash. It was never durable
 //!   and never acknowledged. **Corruption**: damage to durable data.
 
-#[cfg(not(doc))]
-mod released;
 pub mod testing;
 
-#[cfg(all(not(doc), feature = "node"))]
-pub use released::node;
-#[cfg(not(doc))]
-pub use released::{
-    chaos, client, codec, config, connection_limit, consensus, control, etcd_client, grpc,
-    known_bugs as museum, known_bugs, kv, link, observe, quota, record, replica, retention, rpc,
-    schema, storage, supervisor, text, tls, types, units, verify,
-};
-#[cfg(all(not(doc), feature = "programs"))]
-pub use released::{cli, scenario, sim, trial};
-#[doc(inline)]
-pub use {kvraft_net::login::Login, kvraft_protocol::KeyValueClient};
-// The documentation shows these modules without their former names, and omits the others.
-#[cfg(doc)]
 #[doc(inline)]
 pub use {
     kvraft_checker as verify, kvraft_client as client, kvraft_consensus as consensus,
-    kvraft_etcd_client as etcd_client, kvraft_net::tls,
+    kvraft_etcd_client as etcd_client, kvraft_net::login::Login, kvraft_net::tls,
+    kvraft_protocol::KeyValueClient,
 };

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::Stdio;
 
 use anyhow::{Context, Result, ensure};
-use kvraft::grpc::pb::etcdserverpb::RangeRequest;
+use kvraft_schema::pb::etcdserverpb::RangeRequest;
 use prost::Message;
 use serde_json::{Value, json};
 

@@ -10,9 +10,10 @@ use std::time::Instant;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use futures::StreamExt;
-use kvraft::client::load_generator::{self, Workload};
-use kvraft::retention::Retention;
-use kvraft::types::Random;
+use kvraft_client::load_generator;
+use kvraft_client::load_generator::Workload;
+use kvraft_config::retention::Retention;
+use kvraft_types::Random;
 use serde::Serialize;
 use serde_json::json;
 

@@ -8,7 +8,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use kvraft::retention::Retention;
+use kvraft_config::retention::Retention;
 use tokio::task::JoinSet;
 
 use crate::grpc::{self, Connection};

@@ -7,15 +7,15 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
-use kvraft::client::load_generator::Target;
-use kvraft::client::{CasResponse as Swapped, Client, Options};
-use kvraft::config::{Address, ClusterConfig};
-use kvraft::control::{ClusterStatus, SupervisorClient};
-use kvraft::kv::Expected;
-use kvraft::replica::Consistency;
-use kvraft::retention::Retention;
-use kvraft::supervisor::launch::describe_not_ready;
-use kvraft::types::Revision;
+use kvraft_client::load_generator::Target;
+use kvraft_client::{CasResponse as Swapped, Client, Options};
+use kvraft_config::retention::Retention;
+use kvraft_config::{Address, ClusterConfig};
+use kvraft_control::{ClusterStatus, SupervisorClient};
+use kvraft_kv::Expected;
+use kvraft_protocol::Consistency;
+use kvraft_supervisor::launch::describe_not_ready;
+use kvraft_types::Revision;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::system::{CompareAndSwap, System};

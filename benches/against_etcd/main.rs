@@ -53,9 +53,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use clap::{Parser, ValueEnum};
-use kvraft::client::load_generator::{Mix, Workload};
-use kvraft::config::Transport;
-use kvraft::retention::Retention;
+use kvraft_client::load_generator::{Mix, Workload};
+use kvraft_config::Transport;
+use kvraft_config::retention::Retention;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::etcd::Etcd;

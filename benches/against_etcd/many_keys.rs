@@ -3,7 +3,8 @@
 use std::time::Instant;
 
 use anyhow::{Context, Result, anyhow};
-use kvraft::client::load_generator::{self, Mix, Workload};
+use kvraft_client::load_generator;
+use kvraft_client::load_generator::{Mix, Workload};
 use serde_json::json;
 
 use crate::Options;

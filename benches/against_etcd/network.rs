@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 use anyhow::{Context, Result};
-use kvraft::config::{ClusterConfig, ClusterDirectory, ClusterName, Transport};
-use kvraft::supervisor::certificates::{self, SUPERVISOR};
-use kvraft::tls::{ADMIN, Credentials, TlsFiles};
+use kvraft_ca::SUPERVISOR;
+use kvraft_config::{ClusterConfig, ClusterDirectory, ClusterName, Transport};
+use kvraft_net::tls::{ADMIN, Credentials, TlsFiles};
 
 use crate::Options;
 
@@ -25,7 +25,11 @@ pub fn configure(options: &Options, directory: &Path) -> Result<()> {
     let mut tls = None;
     if options.tls {
         let directory = ClusterDirectory::at(directory)?;
-        certificates::provide(&directory, &ClusterConfig::new(ClusterName::default(), 1), None)?;
+        kvraft_supervisor::certificate_set::provide(
+            &directory,
+            &ClusterConfig::new(ClusterName::default(), 1),
+            None,
+        )?;
         let credentials = Credentials::load(TlsFiles::in_directory(&directory.tls().join(ADMIN)))?;
         tls = Some((directory.tls(), credentials));
     }

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use kvraft::retention::Retention;
+use kvraft_config::retention::Retention;
 
 use crate::grpc::{self, Connection};
 use crate::kvraft_cluster::KvraftCluster;

@@ -17,7 +17,7 @@ use anyhow::{Context, Result, anyhow};
 use bytes::Bytes;
 use clap::ValueEnum;
 use futures::future::{join_all, try_join_all};
-use kvraft::grpc::pb::etcdserverpb as pb;
+use kvraft_schema::pb::etcdserverpb as pb;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde::Serialize;
 use serde_json::json;

@@ -10,10 +10,10 @@ use futures::stream::{self, LocalBoxStream, StreamExt};
 use http::{HeaderMap, HeaderValue, Request, Response};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::{Frame, Incoming};
-use kvraft::client::load_generator;
-use kvraft::grpc::pb::etcdserverpb::watch_request::RequestUnion;
-use kvraft::grpc::pb::{etcdserverpb as pb, mvccpb};
+use kvraft_client::load_generator;
 use kvraft_grpc::proxy::{PREFIX_BYTES, framed};
+use kvraft_schema::pb::etcdserverpb::watch_request::RequestUnion;
+use kvraft_schema::pb::{etcdserverpb as pb, mvccpb};
 use prost::Message;
 use tokio::sync::watch;
 

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
-use kvraft::client::load_generator::{self, Mix, Report, Workload};
+use kvraft_client::load_generator;
+use kvraft_client::load_generator::{Mix, Report, Workload};
 
 use crate::over_grpc::OverGrpc;
 use crate::report::median;

@@ -4,13 +4,19 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use kvraft::client::load_generator::Report as Measured;
-use kvraft::retention::Retention;
+use kvraft_client::load_generator::Report as Measured;
+use kvraft_config::retention::Retention;
 use serde_json::{Value, json};
 
 use crate::machine::{Machine, ResourceUsage};
 use crate::plot::Point;
 use crate::{Op, Options};
+
+/// Commit of this build, which `make bench` passes to the compiler.
+const COMMIT: &str = match option_env!("KVRAFT_COMMIT") {
+    Some(commit) => commit,
+    None => "unknown",
+};
 
 /// The rounds of one operation with one number of clients.
 pub struct Comparison {
@@ -176,8 +182,8 @@ impl Report {
         let options = &self.options;
         println!(
             "kvraft {} ({}, {}) against etcd {}, both with fsync on",
-            kvraft::observe::VERSION,
-            kvraft::observe::COMMIT,
+            kvraft_observe::VERSION,
+            COMMIT,
             self.options.over.as_str(),
             self.etcd_version
         );
@@ -280,7 +286,7 @@ impl Report {
         let all = json!({
             "schema_version": 1,
             "kvraft": {
-                "version": kvraft::observe::VERSION, "commit": kvraft::observe::COMMIT,
+                "version": kvraft_observe::VERSION, "commit": COMMIT,
                 "durability": "fsync", "over": options.over.as_str(),
                 "transport": options.transport, "tls": options.tls, "auth": options.auth,
             },

@@ -6,9 +6,9 @@
 use anyhow::{Context, Result, anyhow};
 use bytes::Bytes;
 use futures::StreamExt;
-use kvraft::client::load_generator;
-use kvraft::retention::Retention;
-use kvraft::types::Random;
+use kvraft_client::load_generator;
+use kvraft_config::retention::Retention;
+use kvraft_types::Random;
 use serde_json::json;
 
 use crate::Options;

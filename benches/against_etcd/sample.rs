@@ -6,7 +6,7 @@ use std::process::Stdio;
 use anyhow::{Context, Result, anyhow, ensure};
 use bytes::Bytes;
 use futures::StreamExt;
-use kvraft::client::load_generator::Target;
+use kvraft_client::load_generator::Target;
 
 /// Reads the records of a compressed file of JSON lines.
 pub async fn read(path: &Path) -> Result<Vec<(Bytes, Bytes)>> {

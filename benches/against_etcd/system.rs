@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use anyhow::Result;
 use bytes::Bytes;
-use kvraft::client::load_generator::Target;
-use kvraft::retention::Retention;
+use kvraft_client::load_generator::Target;
+use kvraft_config::retention::Retention;
 
 /// Store that supports compare-and-swap.
 pub trait CompareAndSwap {
@@ -57,7 +57,7 @@ pub trait System: Sized {
         self.pids()
             .await?
             .into_iter()
-            .map(|pid| Ok(kvraft::observe::ProcessStats::of_process(pid)?.resident_bytes))
+            .map(|pid| Ok(kvraft_observe::ProcessStats::of_process(pid)?.resident_bytes))
             .collect()
     }
 }

@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
 use bytes::Bytes;
-use kvraft::client::load_generator::{self, Mix, Report as Measured, Target, Workload};
-use kvraft::types::Random;
+use kvraft_client::load_generator;
+use kvraft_client::load_generator::{Mix, Report as Measured, Target, Workload};
+use kvraft_types::Random;
 
 use crate::etcd::Etcd;
 use crate::machine::{Machine, ResourceUsage};

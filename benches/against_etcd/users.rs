@@ -2,9 +2,9 @@
 //! root, so the rights of every request are checked.
 
 use anyhow::{Error, Result};
-use kvraft::Login;
-use kvraft::etcd_client::{Client, Options};
-use kvraft::grpc::pb::authpb::{Permission, permission};
+use kvraft_etcd_client::{Client, Options};
+use kvraft_net::login::Login;
+use kvraft_schema::pb::authpb::{Permission, permission};
 
 use crate::network;
 

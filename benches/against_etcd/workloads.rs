@@ -4,7 +4,7 @@ use std::process::Stdio;
 
 use anyhow::{Context, Result, ensure};
 use clap::ValueEnum;
-use kvraft::client::load_generator;
+use kvraft_client::load_generator;
 use serde::Deserialize;
 
 use crate::system::System;

@@ -22,13 +22,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use bytes::Bytes;
-use kvraft::client::load_generator::{self, Mix, Target, Workload};
-use kvraft::client::{Client, Options as ClientOptions, Range};
-use kvraft::config::Address;
-use kvraft::control::Action;
-use kvraft::replica::Consistency;
 use kvraft::testing::Cluster;
-use kvraft::types::NodeId;
+use kvraft_client::load_generator::{Mix, Target, Workload};
+use kvraft_client::{Client, Options as ClientOptions, Range, load_generator};
+use kvraft_config::Address;
+use kvraft_control::Action;
+use kvraft_protocol::Consistency;
+use kvraft_types::NodeId;
 
 use crate::{Options, workload};
 

@@ -6,9 +6,10 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
-use kvraft::client::load_generator::{self, Workload};
 use kvraft::testing::Cluster;
-use kvraft::types::NodeId;
+use kvraft_client::load_generator;
+use kvraft_client::load_generator::Workload;
+use kvraft_types::NodeId;
 
 use crate::{Options, applied_index, commit_index, connections, measure, workload};
 

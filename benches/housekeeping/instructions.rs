@@ -9,10 +9,10 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use futures::future::try_join_all;
-use kvraft::client::load_generator::{key, value};
-use kvraft::etcd_client::{Client, Options};
-use kvraft::grpc::pb::etcdserverpb::{PutRequest, RangeRequest};
 use kvraft::testing::{Cluster, Transport};
+use kvraft_client::load_generator::{key, value};
+use kvraft_etcd_client::{Client, Options};
+use kvraft_schema::pb::etcdserverpb::{PutRequest, RangeRequest};
 
 const EXPECTED: &str = include_str!("../instructions.json");
 

@@ -30,12 +30,12 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use bytes::Bytes;
 use clap::Parser;
-use kvraft::client::Client;
-use kvraft::client::load_generator::{self, Mix, Report, Target, Workload};
-use kvraft::observe::ProcessStats;
-use kvraft::replica::Consistency;
 use kvraft::testing::Cluster;
-use kvraft::types::{LogIndex, NodeId};
+use kvraft_client::load_generator::{Mix, Report, Target, Workload};
+use kvraft_client::{Client, load_generator};
+use kvraft_observe::ProcessStats;
+use kvraft_protocol::Consistency;
+use kvraft_types::{LogIndex, NodeId};
 
 #[derive(Parser, Debug)]
 #[command(name = "make bench-housekeeping ARGS=…")]

@@ -12,9 +12,9 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use kvraft::client::load_generator::Workload;
-use kvraft::observe::ProcessStats;
 use kvraft::testing::Cluster;
+use kvraft_client::load_generator::Workload;
+use kvraft_observe::ProcessStats;
 
 use crate::{Options, measure, workload};
 

@@ -52,7 +52,6 @@ use kvraft_types::{Instant, LogIndex, NodeId, RequestId, Term, WriteId};
 
 mod algorithm;
 mod config;
-mod deprecated;
 mod entry;
 mod fault_model;
 pub mod known_bugs;

@@ -18,8 +18,6 @@ use tokio::net::TcpStream;
 use crate::socket_owner;
 use kvraft_config::clients::{Clients, EVERY_LOCAL_USER};
 
-const LOG_TARGET: &str = "kvraft::net::local_users";
-
 const ROOT: u32 = 0;
 
 /// Addresses of the two sockets of a TCP connection.
@@ -63,7 +61,7 @@ impl LocalUsers {
             let by_name = || Some(User::from_name(user).ok()??.uid.as_raw());
             match user.parse().ok().or_else(by_name) {
                 Some(id) => ids.push(id),
-                None => tracing::warn!(target: LOG_TARGET, "this machine has no user {user:?}"),
+                None => tracing::warn!("this machine has no user {user:?}"),
             }
         }
         LocalUsers::Only(ids)

@@ -5,8 +5,6 @@ mod fuzz;
 mod layering;
 mod manual;
 mod mutation;
-mod released_crates;
-mod released_store;
 mod replica;
 mod scenario_sim;
 mod sim;

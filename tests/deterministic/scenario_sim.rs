@@ -5,8 +5,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use kvraft::scenario::{Scenario, Source, read};
-use kvraft::sim::{self, Report, SimulationOptions};
+use kvraft_scenario::{Scenario, Source, read};
+use kvraft_sim::{Report, SimulationOptions};
 
 /// Number of seeds per scenario: enough to check that its expectations still hold.
 const SEEDS: u64 = 1;
@@ -19,7 +19,7 @@ fn parse(name: &str, text: &str) -> Scenario {
 fn simulate(scenario: &Arc<Scenario>, seed: u64) -> Report {
     let plan =
         SimulationOptions { scenario: Some(Arc::clone(scenario)), ..SimulationOptions::default() };
-    sim::run(seed, &plan)
+    kvraft_sim::run(seed, &plan)
 }
 
 fn run_shipped(name: &str) {
@@ -193,7 +193,7 @@ fn a_step_can_select_one_follower() {
         let steps = format!("[[step]]\ndo = \"{fault} follower\"\nfor = \"2s\"\n");
         let scenario = Some(Arc::new(small(fault, &steps)));
         let plan = SimulationOptions { scenario, ..SimulationOptions::default() };
-        let report = sim::run_schedule(sim::draw(0, &plan), true);
+        let report = kvraft_sim::run_schedule(kvraft_sim::draw(0, &plan), true);
         assert!(report.broken.is_none(), "{:?}", report.broken);
         let story = report.story.join("\n");
         let (before, after) = story.split_once(&format!("— {fault} ")).expect("the fault begins");
@@ -206,7 +206,7 @@ fn a_step_can_select_one_follower() {
 #[test]
 fn a_listed_client_keeps_the_name_follower() {
     let steps = "clients = [\"follower\"]\n[[step]]\ndo = \"partition 1,follower\"\nfor = \"2s\"\n";
-    let scenario = kvraft_sim::released_scenario::to_current(&small("client", steps));
+    let scenario = small("client", steps);
     let action = &scenario.steps[0].action;
     assert!(matches!(action, kvraft_scenario::action::StepAction::ClientFault(_)), "{action:?}");
 }

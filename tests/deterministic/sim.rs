@@ -7,12 +7,13 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use kvraft::known_bugs::{AccessBug, Bug, ByzantineBug, EnabledBug, PeerBug, RepairBug, StoreBug};
-use kvraft::sim::bug_search::{search_for, search_for_access};
-use kvraft::sim::saved_run::SavedRun;
-use kvraft::sim::swarm::FaultCategory;
-use kvraft::sim::{
-    self, Algorithm, Bias, Coverage, CoverageEvent, Report, Simulate, SimulationOptions,
+use kvraft_consensus::raft::Raft;
+use kvraft_known_bugs::{AccessBug, Bug, ByzantineBug, EnabledBug, PeerBug, RepairBug, StoreBug};
+use kvraft_sim::bug_search::search_for_access;
+use kvraft_sim::saved_run::SavedRun;
+use kvraft_sim::swarm::FaultCategory;
+use kvraft_sim::{
+    Algorithm, Bias, Coverage, CoverageEvent, Report, Simulate, SimulatedCore, SimulationOptions,
 };
 use kvraft_sweep::catching_seed;
 
@@ -44,7 +45,7 @@ fn runs_with_random_faults_violate_no_property() {
     let mut coverage = Coverage::default();
     let mut runs_with = [0; COMBINATIONS.len()];
     let mut sizes = BTreeSet::new();
-    for report in (0..100).map(|seed| sim::run(seed, &short())) {
+    for report in (0..100).map(|seed| kvraft_sim::run(seed, &short())) {
         assert_no_violation(&report);
         sizes.insert(report.nodes);
         for (runs, kinds) in runs_with.iter_mut().zip(COMBINATIONS) {
@@ -76,7 +77,7 @@ fn logs_have_room_for_large_entries_while_they_grow() {
     let plan = SimulationOptions { nodes: (3, 3), faults: false, ..short() };
     let mut dropped = 0;
     for seed in 0..10 {
-        let mut schedule = sim::draw(seed, &plan);
+        let mut schedule = kvraft_sim::draw(seed, &plan);
         let setting = &mut schedule.setting;
         (setting.value_bytes, setting.max_message_bytes) = (2_500, 10_000);
         (setting.segment_bytes, setting.cache_bytes) = (24 << 10, 1 << 20);
@@ -85,7 +86,7 @@ fn logs_have_room_for_large_entries_while_they_grow() {
         for client in &mut schedule.clients {
             (client.reads, client.timeout) = (0.0, Duration::from_secs(2));
         }
-        let report = sim::run_schedule(schedule, false);
+        let report = kvraft_sim::run_schedule(schedule, false);
         assert_no_violation(&report);
         assert!(report.acknowledged > 20, "seed {seed}: {} writes", report.acknowledged);
         dropped += report.coverage.of(CoverageEvent::Dropped);
@@ -94,7 +95,7 @@ fn logs_have_room_for_large_entries_while_they_grow() {
     assert!(dropped < 10, "{dropped} dropped");
 }
 
-/// Regression tests from saved runs. Each file describes its failure: see `kvraft::sim::saved_run`.
+/// Regression tests from saved runs. Each file describes its failure: see `kvraft_sim::saved_run`.
 #[test]
 fn saved_regression_runs_pass() {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/lives");
@@ -122,10 +123,10 @@ fn saved_regression_runs_pass() {
 #[test]
 fn a_seed_determines_the_run() {
     for seed in [3, 4, 5] {
-        let (one, other) = (sim::run(seed, &short()), sim::run(seed, &short()));
+        let (one, other) = (kvraft_sim::run(seed, &short()), kvraft_sim::run(seed, &short()));
         assert_eq!((one.digest, one.steps), (other.digest, other.steps), "seed {seed}");
     }
-    let digests: Vec<_> = (0..5).map(|seed| sim::run(seed, &short()).digest).collect();
+    let digests: Vec<_> = (0..5).map(|seed| kvraft_sim::run(seed, &short()).digest).collect();
     assert!(
         digests.windows(2).all(|pair| pair[0] != pair[1]),
         "different seeds give different results"
@@ -135,7 +136,7 @@ fn a_seed_determines_the_run() {
 #[test]
 fn disks_that_ignore_syncs_are_detected() {
     let plan = SimulationOptions { lying_disks: true, ..short() };
-    let caught = (0..30).find(|seed| sim::run(*seed, &plan).broken.is_some());
+    let caught = (0..30).find(|seed| kvraft_sim::run(*seed, &plan).broken.is_some());
     assert!(caught.is_some(), "thirty runs without any sync lost no data");
 }
 
@@ -152,13 +153,13 @@ fn known_bugs_are_caught() {
         Bug::NoSessions,
         Bug::DivergentApply,
     ] {
-        let steering = search_for(bug);
-        let catches = |seed| sim::run(seed, &steering.plan).broken.is_some();
+        let steering = Raft::search_for(bug);
+        let catches = |seed| kvraft_sim::run(seed, &steering.plan).broken.is_some();
         catching_seed(&format!("sim/{bug:?}"), 0..steering.seeds, catches);
         // Without the bug, the biased search must find nothing.
         let honest = SimulationOptions { bugs: EnabledBug::none(), ..steering.plan };
         (0..kvraft_sweep::size(1, 2))
-            .for_each(|seed| assert_no_violation(&sim::run(seed, &honest)));
+            .for_each(|seed| assert_no_violation(&kvraft_sim::run(seed, &honest)));
     }
 }
 
@@ -166,10 +167,10 @@ fn known_bugs_are_caught() {
 /// blind it gradually: the test requires many catches, and not just one.
 #[test]
 fn figure_8_is_caught_from_any_first_seed() {
-    let search = search_for(Bug::CommitOldTerm);
+    let search = Raft::search_for(Bug::CommitOldTerm);
     for from in (0..5).map(|start| start * 1000) {
         let mut seeds = from..from + search.seeds / 4;
-        let caught = seeds.find_map(|seed| sim::run(seed, &search.plan).broken);
+        let caught = seeds.find_map(|seed| kvraft_sim::run(seed, &search.plan).broken);
         assert!(caught.is_some(), "a quarter of the seeds from {from} on did not detect it");
     }
 }
@@ -193,10 +194,10 @@ fn each_repair_that_is_switched_off_is_missed() {
 fn each_wrong_choice_of_peers_is_detected() {
     for bug in PeerBug::ALL {
         let search = kvraft_sim::bug_search::search_for_peer(*bug);
-        let catches = |seed| sim::run(seed, &search.plan).broken.is_some();
+        let catches = |seed| kvraft_sim::run(seed, &search.plan).broken.is_some();
         let seed = catching_seed(&format!("sim/{bug:?}"), 0..search.seeds, catches);
         let honest = SimulationOptions { bugs: EnabledBug::none(), ..search.plan };
-        assert_no_violation(&sim::run(seed, &honest));
+        assert_no_violation(&kvraft_sim::run(seed, &honest));
     }
 }
 
@@ -206,10 +207,12 @@ fn the_model_catches_each_bug_of_watches_and_leases() {
         let property = if *bug == StoreBug::OldLeaderRevokesLease { "leases" } else { "watches" };
         let search = kvraft_sim::bug_search::search_for_store(*bug);
         let seed = catching_seed(&format!("sim/{bug:?}"), 0..search.seeds, |seed| {
-            sim::run(seed, &search.plan).broken.is_some_and(|(it, _)| it.rule.name == property)
+            kvraft_sim::run(seed, &search.plan)
+                .broken
+                .is_some_and(|(it, _)| it.rule.name == property)
         });
         let honest = SimulationOptions { bugs: EnabledBug::none(), ..search.plan };
-        assert_no_violation(&sim::run(seed, &honest));
+        assert_no_violation(&kvraft_sim::run(seed, &honest));
     }
 }
 
@@ -219,7 +222,7 @@ fn members_that_change_behind_partitions_break_nothing() {
     let plan = SimulationOptions { bugs: EnabledBug::none(), ..search.plan };
     // Seed 334 removes a node during the liveness check.
     let seeds = (0..kvraft_sweep::size(8, 400)).chain([334]);
-    seeds.for_each(|seed| assert_no_violation(&sim::run(seed, &plan)));
+    seeds.for_each(|seed| assert_no_violation(&kvraft_sim::run(seed, &plan)));
 }
 
 #[test]
@@ -228,7 +231,7 @@ fn clusters_of_one_and_two_nodes_survive_damaged_disks() {
         let (plan, mut coverage) =
             (SimulationOptions { nodes: (nodes, nodes), ..short() }, Coverage::default());
         for seed in 0..kvraft_sweep::size(30, 60) {
-            let report = sim::run(seed, &plan);
+            let report = kvraft_sim::run(seed, &plan);
             assert_eq!(report.broken, None, "seed {seed} with {nodes} nodes");
             coverage += &report.coverage;
         }
@@ -242,7 +245,7 @@ fn clusters_of_one_and_two_nodes_survive_damaged_disks() {
 /// In this run, a node asks for 52 damaged entries, and the leader's reads are slow.
 #[test]
 fn repeated_requests_for_damaged_entries_do_not_stall_the_leader() {
-    assert_no_violation(&sim::run(27_010_410_781, &SimulationOptions::default()));
+    assert_no_violation(&kvraft_sim::run(27_010_410_781, &SimulationOptions::default()));
 }
 
 /// In these runs, a client's timeout is shorter than a commit takes.
@@ -250,20 +253,20 @@ fn repeated_requests_for_damaged_entries_do_not_stall_the_leader() {
 fn a_change_of_roles_that_times_out_is_not_retried_forever() {
     let plan = SimulationOptions { nodes: (3, 7), ..SimulationOptions::default() };
     for offset in [401, 503] {
-        assert_no_violation(&sim::run(sim::users::SEEDS.start + offset, &plan));
+        assert_no_violation(&kvraft_sim::run(kvraft_sim::users::SEEDS.start + offset, &plan));
     }
 }
 
 #[test]
 fn runs_with_users_break_nothing_and_catch_each_bug_of_access_control() {
     let plan = SimulationOptions { duration: Duration::from_secs(10), ..Default::default() };
-    sim::users::SEEDS
+    kvraft_sim::users::SEEDS
         .take(kvraft_sweep::size(4, 12))
-        .for_each(|seed| assert_no_violation(&sim::run(seed, &plan)));
+        .for_each(|seed| assert_no_violation(&kvraft_sim::run(seed, &plan)));
     for bug in AccessBug::ALL {
         let search = search_for_access(*bug);
-        let mut seeds = sim::users::SEEDS.take(search.seeds as usize);
-        let caught = seeds.find_map(|seed| sim::run(seed, &search.plan).broken);
+        let mut seeds = kvraft_sim::users::SEEDS.take(search.seeds as usize);
+        let caught = seeds.find_map(|seed| kvraft_sim::run(seed, &search.plan).broken);
         assert_eq!(caught.map(|(it, _)| it.rule.name), Some("access control"), "{bug:?}");
     }
 }
@@ -274,12 +277,12 @@ fn runs_with_hosts_break_nothing_and_catch_each_of_their_bugs() {
     let plan = SimulationOptions { nodes: (3, 5), ..Default::default() };
     SEEDS
         .take(kvraft_sweep::size(6, 24))
-        .for_each(|seed| assert_no_violation(&sim::run(seed, &plan)));
+        .for_each(|seed| assert_no_violation(&kvraft_sim::run(seed, &plan)));
     // A founder loses its disk before the state machine has its current version.
-    assert_no_violation(&sim::run(SEEDS.start + 252, &SimulationOptions::default()));
-    for bug in kvraft::known_bugs::HostBug::ALL {
-        let search = search_for(*bug);
-        let catches = |offset| sim::run(SEEDS.start + offset, &search.plan).broken.is_some();
+    assert_no_violation(&kvraft_sim::run(SEEDS.start + 252, &SimulationOptions::default()));
+    for bug in kvraft_known_bugs::HostBug::ALL {
+        let search = Raft::search_for(*bug);
+        let catches = |offset| kvraft_sim::run(SEEDS.start + offset, &search.plan).broken.is_some();
         catching_seed(&format!("sim/{bug:?}"), 0..search.seeds, catches);
     }
 }
@@ -290,12 +293,14 @@ fn runs_with_hosts_break_nothing_and_catch_each_of_their_bugs() {
 fn a_failure_is_shrunk() {
     // Each shrinking step is a complete run, so keep the runs small.
     let (nodes, duration) = ((3, 3), Duration::from_secs(10));
-    let plan = SimulationOptions { nodes, duration, ..search_for(Bug::ReadBeforeNoop).plan };
-    let seed = catching_seed("sim/shrink", 0..500, |seed| sim::run(seed, &plan).broken.is_some());
-    let schedule = sim::draw(seed, &plan);
+    let plan = SimulationOptions { nodes, duration, ..Raft::search_for(Bug::ReadBeforeNoop).plan };
+    let seed =
+        catching_seed("sim/shrink", 0..500, |seed| kvraft_sim::run(seed, &plan).broken.is_some());
+    let schedule = kvraft_sim::draw(seed, &plan);
     let rule = |report: &Report| report.broken.as_ref().map(|(broken, _)| broken.rule.name);
-    let first = rule(&sim::run_schedule(schedule.clone(), false));
-    let (small, report) = sim::shrink(schedule.clone(), &mut |_| {}).expect("it fails again");
+    let first = rule(&kvraft_sim::run_schedule(schedule.clone(), false));
+    let (small, report) =
+        kvraft_sim::shrink(schedule.clone(), &mut |_| {}).expect("it fails again");
     assert_eq!(rule(&report), first, "the same property must be violated");
     assert!(small.faults.len() < schedule.faults.len(), "{} faults", small.faults.len());
     assert!(report.story.last().is_some_and(|line| line.contains('✗')), "the story ends there");

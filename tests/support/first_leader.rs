@@ -4,7 +4,7 @@
 //! the runs in which that node leads. `make stress` finds such tests: it sets `FIRST_LEADER` to
 //! another node in each round.
 
-use kvraft::types::NodeId;
+use kvraft_types::NodeId;
 
 /// Returns the node that `FIRST_LEADER` names. A number above `nodes` wraps around to node 1.
 pub fn among(nodes: usize) -> Option<NodeId> {

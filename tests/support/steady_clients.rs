@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
-use kvraft::etcd_client::{Client, Options, pb};
+use kvraft_etcd_client::{Client, Options, pb};
 use tokio::time::MissedTickBehavior;
 
 use crate::support::{Kind, block_on};

@@ -5,8 +5,8 @@
 use std::io::{self, Write};
 use std::net::TcpStream;
 
-use kvraft::grpc::pb::etcdserverpb as pb;
-use kvraft::grpc::pb::etcdserverpb::watch_request::RequestUnion;
+use kvraft_schema::pb::etcdserverpb as pb;
+use kvraft_schema::pb::etcdserverpb::watch_request::RequestUnion;
 use prost::Message;
 
 const DATA: u8 = 0;

@@ -31,5 +31,4 @@ for _ in $(seq "${ROUNDS:-1}"); do
     PATH=$place/venv/bin:$PATH kvctl cluster run -- timeout 120 node recipes.js
 done
 GO_SUITE=$root/tests/go/suite PATH=$place/venv/bin:$PATH pytest --ignore suite
-venv/bin/python "$root/tests/released/5bed07a/python_api.py"
 PATH=$place/venv/bin:$PATH kvctl cluster run -- go test -C "$root/tests/go" -count=1 ./recipes

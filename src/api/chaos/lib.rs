@@ -38,7 +38,6 @@
 //! outlive processes.
 
 mod clock_fault;
-mod deprecated;
 mod fault;
 mod fault_table;
 pub mod follower;

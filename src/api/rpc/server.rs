@@ -15,8 +15,6 @@ use kvraft_net::local_users::LocalUsers;
 use kvraft_net::rate_limit::LogThrottle;
 use kvraft_net::tls::{AcceptError, Acceptor, Remote, until_rejected};
 
-const LOG_TARGET: &str = "kvraft::rpc::server";
-
 /// Interval between log lines that clients can cause.
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -236,7 +234,7 @@ impl Server {
         if let Some(held_back) = self.log_throttle.allow() {
             let address = self.listener.address();
             let whom = self.options.whom;
-            tracing::warn!(target: LOG_TARGET, %address, whom, held_back, "{what}");
+            tracing::warn!(%address, whom, held_back, "{what}");
         }
     }
 }

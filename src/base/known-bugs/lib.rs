@@ -23,7 +23,6 @@ mod byzantine;
 mod hosts;
 mod peers;
 mod raft;
-mod released;
 mod repair;
 mod store;
 
@@ -34,7 +33,6 @@ pub use byzantine::ByzantineBug;
 pub use hosts::HostBug;
 pub use peers::PeerBug;
 pub use raft::Bug;
-pub use released::describe;
 pub use repair::RepairBug;
 pub use store::StoreBug;
 pub use table::{BugDescription, Row};
@@ -67,13 +65,11 @@ impl EnabledBug {
     }
 
     /// Returns a value in which `bug` is enabled.
-    #[doc(hidden)]
     pub fn with(bug: impl Into<KnownBug>) -> EnabledBug {
         EnabledBug(Some(bug.into()))
     }
 
     /// Returns true if `bug` is enabled.
-    #[doc(hidden)]
     #[inline]
     pub fn is(self, bug: impl Into<KnownBug>) -> bool {
         self.0 == Some(bug.into())

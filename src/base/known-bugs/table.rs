@@ -45,7 +45,8 @@ macro_rules! family {
                 self.row().slug
             }
 
-            pub(crate) fn row(self) -> crate::table::Row {
+            /// Returns its entry in the table.
+            pub fn row(self) -> crate::table::Row {
                 match self {
                     $($family::$name => crate::table::Row {
                         number: $number,

@@ -59,8 +59,6 @@ pub use backend::{Backend, ClientPort, Reply};
 pub use redirect::Redirect;
 pub use traffic_state::Traffic;
 
-const LOG_TARGET: &str = "kvraft::supervisor::console";
-
 /// Interval between checks of the token's age.
 const RENEWAL_INTERVAL: Duration = Duration::from_mins(10);
 
@@ -84,7 +82,7 @@ impl Console {
     pub async fn renew_token(self: Rc<Self>, path: PathBuf) {
         loop {
             if let Err(error) = self.token.borrow_mut().renew(&path) {
-                tracing::warn!(target: LOG_TARGET, "{error}; the old token remains valid");
+                tracing::warn!("{error}; the old token remains valid");
             }
             tokio::time::sleep(RENEWAL_INTERVAL).await;
         }

@@ -34,8 +34,6 @@ use kvraft_process::spawn::{detached_with_stdout, last_lines_from, open_stderr_f
 use kvraft_process::{self as process, Notifier, Process, Signal, descendants};
 use kvraft_types::NodeId;
 
-const LOG_TARGET: &str = "kvraft::supervisor::ops::keep";
-
 /// Maximum wait for a program to be ready. After that, the client gets the current status.
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -297,7 +295,7 @@ impl Monitoring {
         if self.cluster.has_directory()
             && let Err(error) = MonitoringPaths::of(&self.directory).write_targets(targets)
         {
-            tracing::warn!(target: LOG_TARGET, %error, "cannot write the Prometheus targets");
+            tracing::warn!(%error, "cannot write the Prometheus targets");
         }
     }
 
@@ -353,7 +351,7 @@ impl Monitoring {
             if began.elapsed() >= BACKOFF_RESET_AFTER {
                 backoff = MIN_BACKOFF;
             }
-            tracing::warn!(target: LOG_TARGET, program = sidecar.name(), "{why}");
+            tracing::warn!(program = sidecar.name(), "{why}");
             self.set_sidecar_state(sidecar, SidecarState::BackingOff, Some(why));
             self.set_process(sidecar, None, 1);
             let unwanted = self.wait_until_unwanted(sidecar, version);
@@ -459,10 +457,7 @@ impl Monitoring {
         for signal in [Signal::Terminate, Signal::Kill] {
             for process in processes() {
                 if let Err(error) = process.send(signal) {
-                    tracing::warn!(
-                        target: LOG_TARGET, %error, pid = process.pid(),
-                        "cannot send a signal"
-                    );
+                    tracing::warn!(%error, pid = process.pid(), "cannot send a signal");
                 }
             }
             let ended = join_all(processes().map(Process::ended));

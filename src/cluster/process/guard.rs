@@ -16,8 +16,6 @@ use crate::spawn::detached;
 use crate::{Identity, Process, Signal};
 use kvraft_config::steady_clock::{self, steady_millis};
 
-pub const LOG_TARGET: &str = "kvraft::supervisor::guard";
-
 /// Maximum sleep of a guard, so that it notices a suspension of the machine in time.
 const MAX_SLEEP: Duration = Duration::from_secs(1);
 

@@ -11,8 +11,6 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-const LOG_TARGET: &str = "kvraft::supervisor::program";
-
 pub struct Program {
     path: PathBuf,
     last_working: RefCell<Option<File>>,
@@ -47,7 +45,7 @@ impl Program {
         command.arg0(&self.path);
         let child = spawn(command)?;
         tracing::warn!(
-            target: LOG_TARGET, %error,
+            %error,
             "cannot start {}, so its previous version runs", self.path.display()
         );
         Ok(child)

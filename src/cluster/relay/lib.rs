@@ -52,5 +52,3 @@ mod websocket;
 mod wire;
 
 pub use server::run;
-
-const LOG_TARGET: &str = "kvraft::relay";

@@ -16,7 +16,6 @@ use socket2::Socket;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::LOG_TARGET;
 use crate::client::{Client, LinkControl};
 use crate::faults::ActiveFault;
 use kvraft_chaos::FaultId;
@@ -61,7 +60,7 @@ impl Link {
                 sleep(ACKNOWLEDGEMENT_DELAY).await;
             }
             if let Err(error) = drop_packets(socket, is_dropping) {
-                tracing::warn!(target: LOG_TARGET, %error, "cannot filter a half-open connection");
+                tracing::warn!(%error, "cannot filter a half-open connection");
             }
         }
     }

@@ -14,9 +14,9 @@ use tokio::task::{JoinHandle, JoinSet, spawn_local};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::client::Client;
+use crate::downstream;
 use crate::link::{Link, is_refused, restarts};
 use crate::upstream::Target;
-use crate::{LOG_TARGET, downstream};
 use kvraft_chaos::client::Direction;
 use kvraft_control::relay::API_SERVER;
 use kvraft_grpc::GrpcLimits;
@@ -75,7 +75,7 @@ async fn accept(client: &Rc<Client>, node: NodeId, listener: TcpListener) {
         };
         spawn_local(async move {
             if let Err(error) = serve_until_reset(&link, stream).await {
-                tracing::debug!(target: LOG_TARGET, %error, "a connection ended");
+                tracing::debug!(%error, "a connection ended");
             }
         });
     }

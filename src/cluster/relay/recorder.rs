@@ -6,7 +6,6 @@ use std::hash::{BuildHasher, Hash, RandomState};
 use std::io::{self, Write};
 use std::path::PathBuf;
 
-use crate::LOG_TARGET;
 use crate::call_summary::{Call, Route};
 use kvraft_control::call_record::{CallRecord, MAX_RECORDING_BYTES, recorded_text, unix_micros};
 use kvraft_control::relay::Recording;
@@ -77,7 +76,7 @@ impl Recorder {
             Ok(file.metadata()?.len() >= MAX_RECORDING_BYTES)
         };
         self.is_full.set(append().unwrap_or_else(|error| {
-            tracing::error!(target: LOG_TARGET, %error, "cannot write {}", self.path.display());
+            tracing::error!(%error, "cannot write {}", self.path.display());
             true
         }));
     }

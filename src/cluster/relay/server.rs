@@ -13,7 +13,7 @@ use tokio::task::{JoinHandle, spawn_local, yield_now};
 use tokio::time::timeout;
 
 use crate::client::{Client, Shared};
-use crate::{LOG_TARGET, leases, port, tokens};
+use crate::{leases, port, tokens};
 use kvraft_chaos::client::{Target, describe};
 use kvraft_config::{Address, ClusterDirectory};
 use kvraft_control::relay::{RelayConfig, RelayReport, receive, send};
@@ -48,7 +48,7 @@ pub async fn run(socket: &Path) -> io::Result<()> {
             timeout(TIMEOUT, send(&mut stream, &report)).await?
         };
         if let Err(error) = exchange.await {
-            tracing::warn!(target: LOG_TARGET, %error, "cannot answer the supervisor");
+            tracing::warn!(%error, "cannot answer the supervisor");
             tokio::time::sleep(port::RETRY_DELAY).await;
         }
     }

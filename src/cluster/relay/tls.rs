@@ -11,7 +11,6 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
-use crate::LOG_TARGET;
 use kvraft_ca::SUPERVISOR;
 use kvraft_config::{TlsMode, TlsSettings};
 use kvraft_net::rate_limit::LogThrottle;
@@ -90,7 +89,7 @@ impl RelayTls {
 
     fn log(&self, why: impl std::fmt::Display) -> io::Error {
         if self.throttle.allow().is_some() {
-            tracing::warn!(target: LOG_TARGET, "{why}");
+            tracing::warn!("{why}");
         }
         io::Error::other(why.to_string())
     }

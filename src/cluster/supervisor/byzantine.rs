@@ -15,8 +15,6 @@ use kvraft_evidence::keys::{PublicKeys, public_keys_file};
 use kvraft_evidence::{EvidenceFile, evidence_file};
 use kvraft_types::NodeId;
 
-const LOG_TARGET: &str = "kvraft::supervisor::evidence";
-
 /// Interval between two searches for new evidence.
 const EVIDENCE_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -79,7 +77,7 @@ pub(super) async fn collect_evidence(cluster: Rc<Cluster>) {
     }
     let keys = match PublicKeys::read(&public_keys_file(cluster.directory.path())) {
         Ok(keys) => keys,
-        Err(error) => return tracing::error!(target: LOG_TARGET, "{error}"),
+        Err(error) => return tracing::error!("{error}"),
     };
     loop {
         for culprit in cluster.config().node_ids() {

@@ -29,8 +29,6 @@ use kvraft_process::port_reservation::PortClaims;
 use kvraft_text::unix_millis;
 use kvraft_types::NodeId;
 
-const LOG_TARGET: &str = "kvraft::supervisor::daemon";
-
 /// Phase of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
@@ -118,9 +116,9 @@ impl Cluster {
             return;
         }
         if let Err(error) = applied::record(&self.directory, &config) {
-            tracing::warn!(target: LOG_TARGET, "cannot record the applied settings: {error}");
+            tracing::warn!("cannot record the applied settings: {error}");
         }
-        tracing::info!(target: LOG_TARGET, "cluster.toml has changed: nodes now start with it");
+        tracing::info!("cluster.toml has changed: nodes now start with it");
         self.config.replace(Rc::new(config));
         self.updates.notify();
     }
@@ -181,7 +179,7 @@ impl Cluster {
     /// Appends an event of `node`, or of the whole cluster, to the history.
     pub fn record_event(&self, node: Option<NodeId>, event: ClusterEvent<'_>) {
         let kind = event.kind().to_string();
-        tracing::info!(target: LOG_TARGET, node = node.map(|node| node.0), kind, "{event}");
+        tracing::info!(node = node.map(|node| node.0), kind, "{event}");
         self.events.borrow_mut().record(unix_millis(), node, &event);
         self.metrics.event(&kind);
         self.mark_dirty();
@@ -208,15 +206,15 @@ impl Cluster {
                 }
                 let written = tokio::task::spawn_blocking(move || {
                     if let Some(Err(error)) = events.map(|events| events.sync_data()) {
-                        tracing::warn!(target: LOG_TARGET, %error, "cannot sync the history");
+                        tracing::warn!(%error, "cannot sync the history");
                     }
                     state.write(&path).map(|()| version_of(&path))
                 });
                 match written.await {
                     Ok(Ok(written)) => self.written.set(written),
-                    Ok(Err(error)) => tracing::error!(target: LOG_TARGET, "{error}"),
+                    Ok(Err(error)) => tracing::error!("{error}"),
                     Err(error) => {
-                        tracing::error!(target: LOG_TARGET, %error, "cannot write the state")
+                        tracing::error!(%error, "cannot write the state")
                     }
                 }
                 self.saved.send_replace(version);

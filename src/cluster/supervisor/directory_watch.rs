@@ -26,8 +26,6 @@ use kvraft_process::inode;
 use kvraft_process::spawn::reopen_stderr;
 use kvraft_rpc::KeptSocket;
 
-const LOG_TARGET: &str = "kvraft::supervisor::files";
-
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Larger files are no settings, and are not copied.
@@ -98,7 +96,7 @@ impl DirectoryWatch {
             }
             self.cluster.wait_until_saved().await;
         } else if let Err(error) = rescue::complete(&self.cluster, &self.settings) {
-            tracing::error!(target: LOG_TARGET, %error, "cannot complete the rescued cluster");
+            tracing::error!(%error, "cannot complete the rescued cluster");
         }
     }
 
@@ -164,7 +162,7 @@ impl DirectoryWatch {
         match restored {
             Ok(()) => self.cluster.record_event(None, ClusterEvent::FileRestored(&path)),
             Err(error) => {
-                tracing::error!(target: LOG_TARGET, %error, "cannot restore {}", path.display())
+                tracing::error!(%error, "cannot restore {}", path.display())
             }
         }
     }

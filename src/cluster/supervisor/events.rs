@@ -22,8 +22,6 @@ use kvraft_config::ClusterDirectory;
 use kvraft_control::Event;
 use kvraft_types::NodeId;
 
-const LOG_TARGET: &str = "kvraft::supervisor::events";
-
 /// Number of events kept in memory.
 const MAX_RECENT_EVENTS: usize = 4096;
 
@@ -122,10 +120,7 @@ impl EventLog {
         match file.write_all(line) {
             Ok(()) => self.bytes += line.len() as u64,
             Err(error) => {
-                tracing::warn!(
-                    target: LOG_TARGET, %error, path = %self.path.display(),
-                    "cannot write the history"
-                );
+                tracing::warn!(%error, path = %self.path.display(), "cannot write the history");
             }
         }
     }
@@ -156,10 +151,7 @@ impl EventLog {
         if self.bytes >= self.rotate_at {
             let rotated = fs::rename(&self.path, &self.older).and_then(|()| self.reopen());
             if let Err(error) = rotated {
-                tracing::warn!(
-                    target: LOG_TARGET, %error, path = %self.path.display(),
-                    "cannot rotate the history"
-                );
+                tracing::warn!(%error, path = %self.path.display(), "cannot rotate the history");
             }
         }
         if let Ok(mut line) = event.to_line() {

@@ -12,8 +12,6 @@ use kvraft_config::replace_file;
 use kvraft_control::{NodeClient, State};
 use kvraft_types::NodeId;
 
-const LOG_TARGET: &str = "kvraft::supervisor::chaos";
-
 /// Timeout for a node to confirm its list of faults.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -81,10 +79,7 @@ impl FaultDistributor {
             false => replace_file(&path, table.to_json().as_bytes()),
         };
         if let Err(error) = written {
-            tracing::error!(
-                target: LOG_TARGET, node = %id, %error,
-                "cannot write {}", path.display()
-            );
+            tracing::error!(node = %id, %error, "cannot write {}", path.display());
         }
     }
 }

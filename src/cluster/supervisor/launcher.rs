@@ -31,7 +31,7 @@ use super::cluster::Cluster;
 use super::engine::node_processes;
 use super::fault_distribution::FaultDistributor;
 use super::leadership::Leadership;
-use super::node_actions::{LOG_TARGET as ACTION_LOG_TARGET, remove_sockets};
+use super::node_actions::remove_sockets;
 use super::nodes::{Nodes, Start};
 use super::offline_log::is_unreadable;
 use super::process_faults::ProcessFaults;
@@ -51,8 +51,6 @@ use kvraft_process::spawn::{
 };
 use kvraft_process::{self as process, Exit, Process, ProcessList, port_holder};
 use kvraft_types::NodeId;
-
-const LOG_TARGET: &str = "kvraft::supervisor::start";
 
 /// Timeout of `kvnode init`, which writes one small file.
 const INIT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -90,7 +88,7 @@ impl Launcher {
         let config = self.tls.current_config();
         let written = self.cluster.state().write_node_config(&config, &self.cluster.directory, id);
         if let Err(error) = written {
-            tracing::warn!(target: LOG_TARGET, node = %id, "{error}");
+            tracing::warn!(node = %id, "{error}");
         }
         self.distributor.write_faults(id);
         if let Err((why, permanent)) = self.initialise(id).await {
@@ -123,7 +121,7 @@ impl Launcher {
             }
         };
         if let Err(error) = applied::record_start(&self.cluster.directory, id, &config, requests) {
-            tracing::warn!(target: LOG_TARGET, node = %id, "cannot record its settings: {error}");
+            tracing::warn!(node = %id, "cannot record its settings: {error}");
         }
         let spawn = |mut command: Command| {
             command
@@ -252,10 +250,7 @@ impl Launcher {
         let this = self.clone();
         tokio::task::spawn_local(async move {
             let exit = process.ended().await.unwrap_or_else(|error| {
-                tracing::error!(
-                    target: LOG_TARGET, node = %id, %error,
-                    "cannot wait for the node's process to exit"
-                );
+                tracing::error!(node = %id, %error, "cannot wait for the node's process to exit");
                 Exit::Unknown
             });
             this.cluster.engine.wait_for_helpers(&this.cluster.directory.node(id)).await;
@@ -345,10 +340,7 @@ fn kill(id: NodeId, stray: &process::Identity) {
     let killed = process::Process::of_identity(stray).and_then(|process| {
         process.map_or(Ok(()), |process| process.send(kvraft_process::Signal::Kill))
     });
-    tracing::warn!(
-        target: ACTION_LOG_TARGET, node = %id, pid = stray.pid, ?killed,
-        "killed a stray process"
-    );
+    tracing::warn!(node = %id, pid = stray.pid, ?killed, "killed a stray process");
 }
 
 /// Removes the sockets of nodes that have exited, because a killed node cannot. Also kills
@@ -359,10 +351,7 @@ pub fn clean_up(nodes: &Nodes) {
         match ProcessList::read().and_then(|all| node_processes(&all, &node_directory)) {
             Ok(strays) => strays.iter().for_each(|stray| kill(*id, stray)),
             Err(error) => {
-                tracing::warn!(
-                    target: ACTION_LOG_TARGET, node = %id, %error,
-                    "cannot list stray processes"
-                )
+                tracing::warn!(node = %id, %error, "cannot list stray processes")
             }
         }
         remove_sockets(&node_directory);

@@ -41,8 +41,6 @@ use kvraft_config::MAX_NODES;
 use kvraft_control::{MembershipIntent, NodeStatus, State};
 use kvraft_types::NodeId;
 
-const LOG_TARGET: &str = "kvraft::supervisor::membership";
-
 /// Maximum time for a leader that is being removed to transfer its leadership.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 

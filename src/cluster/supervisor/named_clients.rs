@@ -28,8 +28,6 @@ use kvraft_control::State;
 use kvraft_control::named_clients::ClientsStatus;
 use kvraft_control::relay::{API_SERVER, ClientTraffic, Ports, RelayConfig};
 
-const LOG_TARGET: &str = "kvraft::supervisor::clients";
-
 const MAX_CLIENTS: usize = 256;
 
 /// Number of ended faults that are kept.
@@ -119,7 +117,7 @@ impl NamedClients {
     pub async fn run(self: Rc<Self>) {
         let turn = self.exchange.lock().await;
         if let Err(error) = relay_process::stop_if_outdated(&self.cluster.directory).await {
-            tracing::warn!(target: LOG_TARGET, %error, "cannot replace the relay");
+            tracing::warn!(%error, "cannot replace the relay");
         }
         drop(turn);
         self.cluster.updates.wait_for(|| !self.cluster.state().clients.ports.is_empty()).await;
@@ -128,7 +126,7 @@ impl NamedClients {
             let current = self.sync().await.err().map(|why| why.to_string());
             let previous = std::mem::replace(&mut problem, current);
             if let Some(why) = problem.as_ref().filter(|_| problem != previous) {
-                tracing::warn!(target: LOG_TARGET, "{why}");
+                tracing::warn!("{why}");
             }
             let _ = timeout(POLL_INTERVAL, changes.changed()).await;
         }
@@ -251,7 +249,7 @@ impl NamedClients {
         let _ = self.end(|_| true, ClientFaultEnd::WithCluster).await;
         let _turn = self.exchange.lock().await;
         if let Err(error) = relay_process::stop(&self.cluster.directory).await {
-            tracing::warn!(target: LOG_TARGET, %error, "cannot stop the relay");
+            tracing::warn!(%error, "cannot stop the relay");
         }
         let clients = &mut self.cluster.state_mut().clients;
         clients.faults.clear();

@@ -9,8 +9,6 @@ use kvraft_control::{Action, State, Stopped};
 use kvraft_process::lifecycle::Lifecycle;
 use kvraft_types::NodeId;
 
-pub(super) const LOG_TARGET: &str = "kvraft::supervisor::act";
-
 /// Maximum wait for a started node to respond. After that, the client gets an error.
 pub(super) const START_TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -86,7 +84,7 @@ impl Nodes {
             ran.push((*id, self.process(*id).is_some()));
             let stop = |node: &mut Lifecycle, now| node.act(now, Action::Stop, grace);
             if let Err(why) = self.try_transition(*id, stop) {
-                tracing::error!(target: LOG_TARGET, node = %id, %why, "cannot stop the node");
+                tracing::error!(node = %id, %why, "cannot stop the node");
             }
         }
         let gone = || ids.iter().all(|id| self.process(*id).is_none());
@@ -109,10 +107,7 @@ impl Nodes {
 pub(super) fn remove_sockets(node_directory: &kvraft_config::NodeDirectory) {
     for socket in node_directory.sockets() {
         if let Err(error) = ignore_not_found(std::fs::remove_file(&socket)) {
-            tracing::warn!(
-                target: LOG_TARGET, %error, path = %socket.display(),
-                "cannot remove a socket"
-            );
+            tracing::warn!(%error, path = %socket.display(), "cannot remove a socket");
         }
     }
 }

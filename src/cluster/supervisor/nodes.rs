@@ -23,8 +23,6 @@ use kvraft_process::{Notifier, Process};
 use kvraft_text::unix_millis;
 use kvraft_types::{Instant, NodeId};
 
-const LOG_TARGET: &str = "kvraft::supervisor::daemon";
-
 /// State of one node.
 pub(super) struct SupervisedNode {
     pub lifecycle: Lifecycle,
@@ -201,10 +199,7 @@ impl Nodes {
                 LifecycleAction::Send(signal) => {
                     let sent = process.as_ref().map_or(Ok(()), |process| process.send(signal));
                     if let Err(error) = sent {
-                        tracing::error!(
-                            target: LOG_TARGET, node = %id, ?signal, %error,
-                            "cannot send a signal"
-                        );
+                        tracing::error!(node = %id, ?signal, %error, "cannot send a signal");
                     }
                 }
                 LifecycleAction::Spawn(reason) => {

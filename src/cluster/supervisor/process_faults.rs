@@ -28,11 +28,9 @@ use super::refusal::Refusal;
 use kvraft_chaos::catalog::{Corruption, LogFile, Stop};
 use kvraft_chaos::{Effects, Fault, FaultId};
 use kvraft_control::{Action, State};
-use kvraft_process::guard::{self, LOG_TARGET as GUARD_LOG};
+use kvraft_process::guard::{self};
 use kvraft_process::{Exit, Identity, Process, Signal};
 use kvraft_types::NodeId;
-
-const LOG_TARGET: &str = "kvraft::supervisor::node_faults";
 
 /// Delay before a guard that has failed is replaced.
 const GUARD_RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -181,7 +179,7 @@ impl ProcessFaults {
                 self.lift_limits(id, &effects);
                 let action = self.action_after(id, &effects);
                 if let Some(Err(why)) = action.map(|action| self.nodes.request(id, action)) {
-                    tracing::info!(target: LOG_TARGET, node = %id, %why, "nothing to undo");
+                    tracing::info!(node = %id, %why, "nothing to undo");
                 }
                 started.extend((action == Some(Action::Start)).then_some(id));
             }
@@ -200,7 +198,7 @@ impl ProcessFaults {
             && let Some(process) = self.nodes.process(id)
             && let Err(why) = self.limit_memory(id, &process)
         {
-            tracing::error!(target: LOG_TARGET, node = %id, "{why}");
+            tracing::error!(node = %id, "{why}");
         }
     }
 
@@ -235,7 +233,7 @@ impl ProcessFaults {
     /// Gives the process of a node the state that the active faults demand.
     pub fn enforce(self: &Rc<Self>, id: NodeId) {
         if let Err(why) = self.try_enforce(id) {
-            tracing::error!(target: LOG_TARGET, node = %id, %why, "cannot apply the node's faults");
+            tracing::error!(node = %id, %why, "cannot apply the node's faults");
         }
     }
 
@@ -282,7 +280,7 @@ impl ProcessFaults {
         let chaos = self.cluster.state().chaos.clone();
         for guard in chaos.guards {
             let process = Process::of_identity(&guard.process).unwrap_or_else(|error| {
-                tracing::error!(target: GUARD_LOG, %error, "cannot watch a guard");
+                tracing::error!(%error, "cannot watch a guard");
                 None
             });
             tokio::task::spawn_local(self.clone().watch_guard(guard, process));
@@ -306,7 +304,7 @@ impl ProcessFaults {
             // A node that does not run yet is killed in the next round.
             for id in active.nodes.into_iter().filter(|id| self.nodes.process(*id).is_some()) {
                 if let Err(why) = self.nodes.request(id, Action::Kill) {
-                    tracing::info!(target: LOG_TARGET, node = %id, %why, "cannot kill the node");
+                    tracing::info!(node = %id, %why, "cannot kill the node");
                 }
             }
             tokio::time::sleep(every).await;
@@ -340,10 +338,10 @@ impl ProcessFaults {
         if self.nodes.state_of(id) != Some(State::Paused)
             && let Some(Err(error)) = self.nodes.process(id).map(|it| it.send(Signal::Continue))
         {
-            tracing::error!(target: GUARD_LOG, node = %id, %error, "cannot resume the node");
+            tracing::error!(node = %id, %error, "cannot resume the node");
         }
         if matches!(exit, Err(_) | Ok(Exit::Code(1..))) {
-            tracing::error!(target: GUARD_LOG, node = %id, ?exit, "the node's guard has failed");
+            tracing::error!(node = %id, ?exit, "the node's guard has failed");
             tokio::time::sleep(GUARD_RETRY_DELAY).await;
         }
         self.cluster.state_mut().chaos.guards.retain(|other| *other != record);
@@ -356,6 +354,6 @@ fn kill_guard(guard: &Identity) {
     let killed = Process::of_identity(guard)
         .and_then(|process| process.map_or(Ok(()), |process| process.send(Signal::Kill)));
     if let Err(error) = killed {
-        tracing::warn!(target: GUARD_LOG, pid = guard.pid, %error, "cannot stop a node's guard");
+        tracing::warn!(pid = guard.pid, %error, "cannot stop a node's guard");
     }
 }

@@ -62,8 +62,6 @@ use kvraft_process::{self as process, Identity, Process};
 use kvraft_rpc::{KeptSocket, Limits, Server, ServerOptions, listen};
 use kvraft_schema::control_capnp::supervisor;
 
-const LOG_TARGET: &str = "kvraft::supervisor::run";
-
 /// Maximum wait for the last responses to be sent.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -207,7 +205,7 @@ pub async fn run(options: Options) -> Result<SupervisorExit, SupervisorError> {
             SupervisorExit::Down
         }
         () = watch.run() => {
-            tracing::warn!(target: LOG_TARGET, "the directory is gone: taking the cluster down");
+            tracing::warn!("the directory is gone: taking the cluster down");
             supervisor.down(None).await;
             SupervisorExit::Down
         }
@@ -262,7 +260,7 @@ async fn follow_settings(supervisor: Rc<Supervisor>, access: Rc<RefCell<HttpAcce
 /// Handles a signal: ends the cluster in the foreground, and only this process in the background.
 async fn handle_signal(supervisor: &Rc<Supervisor>, name: &str) -> SupervisorExit {
     if supervisor.foreground || supervisor.cluster.check_up().is_err() {
-        tracing::info!(target: LOG_TARGET, "{name}: taking the cluster down");
+        tracing::info!("{name}: taking the cluster down");
         supervisor.down(None).await;
         return SupervisorExit::Down;
     }
@@ -355,7 +353,7 @@ fn prepare(
         && let Err(error) = certificate_set::provide(directory, config, Some(state))
     {
         // The existing certificates may suffice, for example on a full disk.
-        tracing::error!(target: LOG_TARGET, "cannot issue certificates: {error}");
+        tracing::error!("cannot issue certificates: {error}");
     }
     for id in state.live().map(|(id, _)| id) {
         let node_directory = directory.node(id);
@@ -368,7 +366,7 @@ fn prepare(
     byzantine::provide_keys(directory, config, state).map_err(failed("provide the nodes' keys"))?;
     in_use::set(directory.path());
     if let Err(error) = applied::record(directory, config) {
-        tracing::warn!(target: LOG_TARGET, "cannot record the applied settings: {error}");
+        tracing::warn!("cannot record the applied settings: {error}");
     }
     startup_events.push(ClusterEvent::SupervisorStarted { pid: std::process::id() });
     Ok(startup_events)

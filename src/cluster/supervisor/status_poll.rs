@@ -36,8 +36,6 @@ use kvraft_process::Identity;
 use kvraft_text::unix_millis;
 use kvraft_types::NodeId;
 
-const LOG_TARGET: &str = "kvraft::supervisor::poll";
-
 /// Polling interval of a settled cluster.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -101,7 +99,7 @@ impl Poller {
                         self.handle_status(id, &process.identity, report, state);
                     }
                     Err(error) => {
-                        tracing::debug!(target: LOG_TARGET, node = %id, %error, "no status");
+                        tracing::debug!(node = %id, %error, "no status");
                         let paused =
                             process.is_paused() && !self.cluster.state().chaos.may_be_throttled(id);
                         self.handle_poll_failure(id, paused);

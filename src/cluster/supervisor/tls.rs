@@ -15,8 +15,6 @@ use kvraft_ca::SUPERVISOR;
 use kvraft_config::{ClusterConfig, TlsMode, TlsSettings};
 use kvraft_net::tls::{Acceptor, ClientAuth, Credentials, ServerTls, TlsError, TlsFiles};
 
-const LOG_TARGET: &str = "kvraft::supervisor::tls";
-
 /// Interval between checks for certificates that are due for renewal.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -56,7 +54,7 @@ impl ClusterTls {
             .map_or(current, |it| it.tls);
         let is_safe = current.mode.towards(wanted.mode) == wanted.mode;
         if !is_safe {
-            tracing::warn!(target: LOG_TARGET,
+            tracing::warn!(
                 "ignoring `mode = \"{0}\"` in cluster.toml, because such a node could not talk to \
                  the running ones: use `cluster tls {0}`",
                 wanted.mode
@@ -69,14 +67,14 @@ impl ClusterTls {
         if wanted != self.settings.get()
             && let Err(error) = self.change_tls(wanted)
         {
-            tracing::error!(target: LOG_TARGET, "cannot change the TLS settings: {error}");
+            tracing::error!("cannot change the TLS settings: {error}");
         }
     }
 
     fn change_tls(&self, settings: TlsSettings) -> Result<(), Box<dyn std::error::Error>> {
         let scheme = self.settings.get().mode.scheme();
         self.configure_tls(settings)?;
-        tracing::info!(target: LOG_TARGET, "nodes now start in the TLS mode {}", settings.mode);
+        tracing::info!("nodes now start in the TLS mode {}", settings.mode);
         // Clients choose between TLS and plain text by these files.
         let (config, state) = (self.current_config(), self.cluster.state().clone());
         for (id, _) in
@@ -104,7 +102,7 @@ impl ClusterTls {
         let state = self.cluster.state().clone();
         let provide = move || certificate_set::provide(&directory, &config, Some(&state));
         if let Ok(Err(error)) = tokio::task::spawn_blocking(provide).await {
-            tracing::error!(target: LOG_TARGET, "cannot issue certificates: {error}");
+            tracing::error!("cannot issue certificates: {error}");
         }
         self.copy.replace(CertificateCopy::of(&self.cluster.directory.tls()));
     }
@@ -117,7 +115,7 @@ impl ClusterTls {
                 self.cluster.record_event(None, ClusterEvent::CertificatesRestored(&path));
             }
             Err(error) => {
-                tracing::error!(target: LOG_TARGET, %error, "cannot restore {}", path.display());
+                tracing::error!(%error, "cannot restore {}", path.display());
             }
         }
     }

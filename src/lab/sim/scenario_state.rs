@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::released_scenario;
 use kvraft_chaos::FaultId;
 use kvraft_scenario::action::AdminStep;
 use kvraft_scenario::{Finding, Scenario, StepScheduler, Timeline};
@@ -44,8 +43,7 @@ pub struct SimScenarioRunner {
 
 impl SimScenarioRunner {
     /// Prepares the run of a scenario.
-    pub fn new(scenario: Arc<released_scenario::Scenario>) -> SimScenarioRunner {
-        let scenario = Arc::new(released_scenario::to_current(&scenario));
+    pub fn new(scenario: Arc<Scenario>) -> SimScenarioRunner {
         SimScenarioRunner {
             scheduler: StepScheduler::default(),
             timeline: Timeline::new(&scenario),

@@ -17,11 +17,11 @@ use serde::{Deserialize, Serialize};
 
 pub use self::released_fault::SimFaultKind;
 pub(crate) use self::sim_fault::SimFault;
-use super::released_scenario::Scenario;
 use crate::serde_time::{millis, millis_range};
 use kvraft_chaos::link::Policy;
 use kvraft_known_bugs::EnabledBug;
 use kvraft_limits::Limits;
+use kvraft_scenario::Scenario;
 use kvraft_types::{NodeId, Random};
 
 pub(crate) const SEEDS_WITH_USERS: Range<u64> = 7_000_000_000_000_000..8_000_000_000_000_000;

@@ -20,13 +20,13 @@ use super::fault_combinations::{
     lose_ends, loss, ms,
 };
 use super::fault_patterns::FaultPattern;
-use super::released_scenario::{Scenario, to_released};
 use super::schedule::{
     ClientPlan, ETCD_CLIENT_SEEDS, Fault, FaultTrigger, GREEDY_CLIENT_SEEDS, OperatorRequest,
     RunSettings, Schedule, SimFault, Target,
 };
 use kvraft_chaos::link::{Distribution, Policy};
 use kvraft_known_bugs::EnabledBug;
+use kvraft_scenario::Scenario;
 use kvraft_types::{NodeId, Random};
 
 /// Options shared by a series of runs.
@@ -61,11 +61,11 @@ impl Default for SimulationOptions {
 }
 
 /// Returns the options that run a scenario.
-pub fn options_for(scenario: kvraft_scenario::Scenario) -> SimulationOptions {
+pub fn options_for(scenario: Scenario) -> SimulationOptions {
     SimulationOptions {
         nodes: (scenario.nodes, scenario.nodes),
         duration: scenario.lasts,
-        scenario: Some(Arc::new(to_released(scenario))),
+        scenario: Some(Arc::new(scenario)),
         ..SimulationOptions::default()
     }
 }

@@ -57,7 +57,6 @@ mod completion;
 pub mod connector;
 pub mod convictions;
 pub mod credentials;
-mod deprecated;
 pub mod disruptions;
 mod disturbances;
 pub mod drill;

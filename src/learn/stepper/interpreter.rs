@@ -1,7 +1,6 @@
 //! The interpreter, which runs a script line by line.
 
 use kvraft_consensus::raft::Raft;
-use kvraft_known_bugs::describe;
 use kvraft_simplex::Simplex;
 
 use crate::command::{Cluster, Line};
@@ -128,7 +127,7 @@ fn run<C: SteppedCore>(
                 core: C::NAME,
                 term_name: C::TERM_NAME,
                 properties: properties.map(|it| (*it, it.meaning())).collect(),
-                rule_off: bug.map(|bug| describe(bug).rule),
+                rule_off: bug.map(|bug| bug.row().text.rule),
             });
             let (core, nodes) = (C::NAME, node_list(nodes));
             let start = format!("A {core} cluster starts with {nodes}. Entry 1 lists the members.");

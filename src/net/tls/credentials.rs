@@ -22,8 +22,6 @@ use super::{
 };
 use kvraft_config::HostPort;
 
-const LOG_TARGET: &str = "kvraft::tls";
-
 /// Interval between checks of the certificates of open connections.
 const MONITOR_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -222,7 +220,7 @@ impl State {
         self.problem = trust.and(identity).err();
         match &self.problem {
             Some(problem) => {
-                tracing::warn!(target: LOG_TARGET, "{problem}; its earlier contents stay in use");
+                tracing::warn!("{problem}; its earlier contents stay in use");
             }
             None => self.current.log_certificate(),
         }
@@ -247,9 +245,8 @@ impl Snapshot {
     fn log_certificate(&self) {
         let Some(Identity { key, info }) = self.identity.as_deref() else { return };
         match self.trust.verify(&key.cert) {
-            Ok(()) => tracing::info!(target: LOG_TARGET, "using the certificate {info}"),
+            Ok(()) => tracing::info!("using the certificate {info}"),
             Err(why) => tracing::warn!(
-                target: LOG_TARGET,
                 "our certificate {info} {why}; replace it, for example with `kvctl certs rotate`"
             ),
         }

@@ -15,8 +15,6 @@ use kvraft_schema::peer_capnp::{discovery, peer};
 use kvraft_text::unix_millis;
 use kvraft_types::{ClusterId, NodeId};
 
-const LOG_TARGET: &str = "kvraft::node::standalone";
-
 /// Time limit for a description. The limits of the connector add up to less.
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -68,7 +66,7 @@ impl Surveyor {
         if let Some(warning) = clock_warning(&description, unix_millis())
             && self.clock_warnings.allow().is_some()
         {
-            tracing::warn!(target: LOG_TARGET, "{warning}");
+            tracing::warn!("{warning}");
         }
         Ok(description)
     }

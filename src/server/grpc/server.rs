@@ -52,8 +52,6 @@ use kvraft_observe::{ExtraRoutes, MetricsToken, RouteBody};
 
 pub use threads::{Accepted, ThreadParts};
 
-const LOG_TARGET: &str = "kvraft::grpc::server";
-
 /// Bytes of a stream queued for the client before the library stops requesting more.
 const SEND_BUFFER: usize = 64 << 10;
 
@@ -293,14 +291,11 @@ impl Server {
         tokio::select! {
             biased;
             ended = stream.drive(&mut served) => tracing::trace!(
-                target: LOG_TARGET, ?ended,
+                ?ended,
                 "a gRPC connection ended"
             ),
             () = stall_detector.stalled(self.limits.stall, &self.admission.budget) => {
-                tracing::warn!(
-                    target: LOG_TARGET,
-                    "closing a gRPC connection: the client stopped reading responses"
-                );
+                tracing::warn!("closing a gRPC connection: the client stopped reading responses");
             }
             () = connection.evicted() => {
                 served.as_mut().graceful_shutdown();
@@ -342,7 +337,7 @@ impl Server {
         let mut served = pin!(served);
         tokio::select! {
             ended = &mut served => tracing::trace!(
-                target: LOG_TARGET, ?ended,
+                ?ended,
                 "a connection to the gateway ended"
             ),
             () = connection.evicted() => {

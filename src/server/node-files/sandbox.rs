@@ -16,8 +16,6 @@ use landlock::{
 
 use kvraft_config::{Address, NodeConfig, rescue_directory};
 
-const LOG_TARGET: &str = "kvraft::node::sandbox";
-
 /// Environment variable that turns the restriction off with the value `off`.
 pub const SANDBOX_VARIABLE: &str = "KVRAFT_SANDBOX";
 
@@ -86,9 +84,9 @@ pub fn enter_with(config: &NodeConfig, readable: &[PathBuf]) {
         Ok(SandboxSupport::Partial) => "Landlock restricts files; this kernel cannot do the rest",
         Ok(SandboxSupport::Unavailable) => "none, because this kernel has no Landlock",
         Ok(SandboxSupport::TurnedOff) => "turned off",
-        Err(error) => return tracing::warn!(target: LOG_TARGET, "sandbox: none: {error}"),
+        Err(error) => return tracing::warn!("sandbox: none: {error}"),
     };
-    tracing::info!(target: LOG_TARGET, "sandbox: {how}");
+    tracing::info!("sandbox: {how}");
 }
 
 fn restrict(config: &NodeConfig, more: &[PathBuf]) -> Result<SandboxSupport, RulesetError> {

@@ -14,8 +14,6 @@ use kvraft_observe::{MetricError, Registry, memory_limit};
 use kvraft_peer::WireFormat;
 use kvraft_storage::Disk;
 
-const LOG_TARGET: &str = "kvraft::node::client_memory";
-
 /// The default budget is this fraction of the memory that the data leaves. The rest is for new
 /// data, the connections and the allocator's waste.
 const SHARE_OF_REST: u64 = 4;
@@ -61,7 +59,7 @@ pub async fn follow_memory_limit<C: WireFormat, D: Disk>(
         }
         let is_nearly_full = stored > capacity / 10 * 9;
         if is_nearly_full && !was_nearly_full {
-            tracing::warn!(target: LOG_TARGET,
+            tracing::warn!(
                 "this node stores {stored} bytes, and refuses writes from {capacity} on, because \
                  its memory limit is {limit}: delete keys and compact, or raise the limit"
             );

@@ -29,8 +29,6 @@ use kvraft_peer::WireFormat;
 use kvraft_storage::Disk;
 use kvraft_types::NodeId;
 
-const LOG_TARGET: &str = "kvraft::node::condition";
-
 /// Interval at which the node looks for stalls, so that it knows one at the first request.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -86,11 +84,11 @@ impl<C: WireFormat, D: Disk> ConditionMonitor<C, D> {
             if let Some(handover) =
                 self.speed().handover.filter(|it| logged.replace(*it) != Some(*it))
             {
-                tracing::warn!(target: LOG_TARGET, "this node {}", describe_handover(handover));
+                tracing::warn!("this node {}", describe_handover(handover));
             }
             let grown = self.election_timeout().filter(ElectionTimeout::has_grown);
             if let Some(change) = changes.observe(grown) {
-                tracing::info!(target: LOG_TARGET, "{change}");
+                tracing::info!("{change}");
             }
         }
     }

@@ -15,8 +15,6 @@ use kvraft_protocol::{AdminRequest, AdminResult};
 use kvraft_schema::control_capnp::node as schema;
 use kvraft_types::NodeId;
 
-const LOG_TARGET: &str = "kvraft::node::control_server";
-
 /// Server shared by all connections of the node.
 pub struct ControlServer {
     /// Returns the status of the node.
@@ -39,7 +37,7 @@ impl ControlServer {
     async fn submit(&self, request: AdminRequest, timeout: Duration) -> AdminResult {
         let result = self.operators.submit(request.clone(), timeout).await;
         self.metrics.ended(&request, &result);
-        tracing::info!(target: LOG_TARGET, "the {}", admin_log::describe(&request, &result));
+        tracing::info!("the {}", admin_log::describe(&request, &result));
         result
     }
 }

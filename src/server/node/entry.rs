@@ -7,7 +7,7 @@ use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::MakeWriter;
 
 use crate::file_watch::Rescue;
-use crate::run::{LOG_TARGET, Launch, RunEnd};
+use crate::run::{Launch, RunEnd};
 use crate::run_options::RunOptions;
 use crate::{DirectoryLock, LogFile, NodeError, core_choice};
 use kvraft_config::gateway_errors::GatewayErrors;
@@ -67,18 +67,14 @@ fn run_after(
     rescue.iter().try_for_each(|rescue| rescue.move_back(&config.directory))?;
     resume(&config.directory.join("log"))?;
     let (context, log_file) = start_log(&config)?;
-    tracing::info!(target: LOG_TARGET,
-        cluster = %config.cluster_name,
+    tracing::info!(cluster = %config.cluster_name,
         pid = std::process::id(),
         durability = config.durability.as_str(),
         "kvnode {VERSION} is starting"
     );
     prepare(&config);
     if let Some(error) = config.lease_clock_error_millis {
-        tracing::info!(
-            target: LOG_TARGET,
-            "lease reads are enabled; clocks may differ by at most {error} ms"
-        );
+        tracing::info!("lease reads are enabled; clocks may differ by at most {error} ms");
     }
     #[cfg(feature = "otel")]
     start_export(Some(config.node));
@@ -90,8 +86,8 @@ fn run_after(
         RunEnd::NeedsRestart(why) => Err(why.into()),
     });
     match &result {
-        Ok(()) => tracing::info!(target: LOG_TARGET, "stopped"),
-        Err(error) => tracing::error!(target: LOG_TARGET, "stopped: {error}"),
+        Ok(()) => tracing::info!("stopped"),
+        Err(error) => tracing::error!("stopped: {error}"),
     }
     #[cfg(feature = "otel")]
     stop_export();
@@ -101,7 +97,7 @@ fn run_after(
 #[cfg(feature = "otel")]
 pub(super) fn start_export(node: Option<NodeId>) {
     if let Err(error) = kvraft_observe::export::init("kvnode", node) {
-        tracing::error!(target: LOG_TARGET, "cannot export traces: {error}");
+        tracing::error!("cannot export traces: {error}");
     }
 }
 
@@ -124,7 +120,8 @@ pub(super) fn install_log<W>(format: LogFormat, node: NodeId, writer: W) -> LogC
 where
     W: for<'w> MakeWriter<'w> + Send + Sync + 'static,
 {
-    let filter = EnvFilter::try_from_env("KVRAFT_LOG").unwrap_or_else(|_| EnvFilter::new("info"));
+    let filter = std::env::var("KVRAFT_LOG").ok().and_then(|text| log::filter(&text).ok());
+    let filter = filter.unwrap_or_else(|| EnvFilter::new("info"));
     let context = LogContext::of(node);
     let subscriber = log::subscriber(format, filter, context.clone(), writer, false);
     // A program that uses the library may have its own subscriber, which then receives the log.

@@ -20,8 +20,6 @@ use kvraft_peer::WireFormat;
 use kvraft_rpc::listen_within;
 use kvraft_storage::Disk;
 
-const LOG_TARGET: &str = "kvraft::node::servers";
-
 pub struct EtcdPort<'a, C: WireFormat, D: Disk> {
     pub node: &'a NodeParts<C, D>,
     pub native: NativeServer,
@@ -48,7 +46,7 @@ impl<C: WireFormat, D: Disk + 'static> EtcdPort<'_, C, D> {
         let replica = self.replica_side(&backends);
         let server = Rc::new(self.server(backends, replica.metrics.clone(), options));
         let count = options.client_threads.unwrap_or_else(|| default_count(self.cores(is_local)));
-        tracing::info!(target: LOG_TARGET, "client threads: {count}");
+        tracing::info!("client threads: {count}");
         let threads = Rc::new(ClientThreads::start(count, node, &server, &self.metrics, replica)?);
 
         let accepting = server.clone();

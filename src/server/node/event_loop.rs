@@ -56,8 +56,6 @@ use kvraft_replica::{CorePosition, Event, Fatal, Output, PeerMessage, Replica, S
 use kvraft_storage::Disk;
 use kvraft_types::{Instant, NodeId};
 
-const LOG_TARGET: &str = "kvraft::node::event_loop";
-
 /// Timer setting if there is no deadline.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(3600);
 
@@ -229,12 +227,12 @@ impl<C: WireFormat, D: Disk> EventLoop<C, D> {
         match notice {
             SnapshotNotice::Damaged(_) => {
                 self.metrics.found_damaged_snapshot();
-                tracing::warn!(target: LOG_TARGET, "{notice}");
+                tracing::warn!("{notice}");
             }
-            SnapshotNotice::Replaced(_) => tracing::info!(target: LOG_TARGET, "{notice}"),
+            SnapshotNotice::Replaced(_) => tracing::info!("{notice}"),
             SnapshotNotice::Rejected { .. } => {
                 if let Some(held_back) = self.complaint.allow() {
-                    tracing::warn!(target: LOG_TARGET, held_back, "{notice}");
+                    tracing::warn!(held_back, "{notice}");
                 }
             }
         }
@@ -244,7 +242,7 @@ impl<C: WireFormat, D: Disk> EventLoop<C, D> {
         let peers = self.peers.borrow();
         for peer in peers.take_exited() {
             if C::FAULT_MODEL.capabilities().stable_leader && replica.leader() == Some(peer) {
-                tracing::info!(target: LOG_TARGET, %peer, "the leader seems to have exited");
+                tracing::info!(%peer, "the leader seems to have exited");
                 replica.handle(now, Event::LeaderExited { term: replica.term() });
             }
         }
@@ -267,15 +265,12 @@ impl<C: WireFormat, D: Disk> EventLoop<C, D> {
                 Output::Configuration(configuration) => {
                     let members: Vec<_> =
                         configuration.members().iter().map(NodeId::to_string).collect();
-                    tracing::info!(target: LOG_TARGET, "the members are {}", members.join(", "));
+                    tracing::info!("the members are {}", members.join(", "));
                     peers.reconcile(&configuration);
                 }
                 Output::PeerRejected { from, why } => {
                     if let Some(held_back) = self.complaint.allow() {
-                        tracing::warn!(
-                            target: LOG_TARGET, peer = %from, held_back,
-                            "rejected a message: {why}"
-                        );
+                        tracing::warn!(peer = %from, held_back, "rejected a message: {why}");
                     }
                 }
             }
@@ -312,7 +307,7 @@ impl<C: WireFormat, D: Disk> EventLoop<C, D> {
     fn is_done(&self) -> bool {
         let Some(since) = self.stopping_since.get() else { return false };
         if since.elapsed() >= STOP_GRACE {
-            tracing::warn!(target: LOG_TARGET,
+            tracing::warn!(
                 unanswered = self.desk.waiting(),
                 "stopping with work still unfinished after {STOP_GRACE:?}"
             );

@@ -30,8 +30,6 @@ use kvraft_peer::WireFormat;
 use kvraft_storage::DiskFaultInjector;
 use kvraft_types::{Instant, NodeId};
 
-const LOG_TARGET: &str = "kvraft::node::faults";
-
 /// Maximum time until a suspension of the machine is noticed.
 const MAX_SLEEP: Duration = Duration::from_millis(500);
 
@@ -107,7 +105,7 @@ impl Faults {
         };
         let active = faults.active_count();
         if active > 0 {
-            tracing::warn!(target: LOG_TARGET, "{active} injected faults are active at startup");
+            tracing::warn!("{active} injected faults are active at startup");
         }
         faults.apply();
         Rc::new(faults)
@@ -121,10 +119,7 @@ impl Faults {
         self.version.set(table.version);
         let before = self.table.replace(table);
         if before.faults != self.table.borrow().faults {
-            tracing::info!(
-                target: LOG_TARGET,
-                "{} injected faults are active", self.active_count()
-            );
+            tracing::info!("{} injected faults are active", self.active_count());
         }
         self.apply();
         self.changed.notify_one();

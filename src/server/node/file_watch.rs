@@ -50,8 +50,6 @@ use kvraft_node_files::create_directory;
 pub(crate) use rescue::Rescue;
 pub(crate) use save::{Ending, MemoryState};
 
-const LOG_TARGET: &str = "kvraft::node::files";
-
 const STDERR_FILE: &str = "node.stderr";
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -200,13 +198,15 @@ impl<C: Consensus> FileWatch<C> {
             Ok(aside) => {
                 self.restored.inc();
                 let aside = aside.map(|it| format!("; the other file is now {}", it.display()));
-                tracing::warn!(target: LOG_TARGET,
-                    "put {path} back, which was deleted or replaced{}", aside.unwrap_or_default()
+                tracing::warn!(
+                    "put {path} back, which was deleted or replaced{}",
+                    aside.unwrap_or_default()
                 );
             }
             Err(error) => {
                 if let Some(held_back) = self.throttle.allow() {
-                    tracing::error!(target: LOG_TARGET, held_back,
+                    tracing::error!(
+                        held_back,
                         "{path} was deleted or replaced, and cannot be put back: {error}"
                     );
                 }
@@ -224,7 +224,7 @@ fn report_added_files(findings: Findings) -> Vec<Disturbance> {
 fn report_set_aside(paths: &[PathBuf]) {
     for path in paths {
         let path = path.display();
-        tracing::warn!(target: LOG_TARGET, "what another program put into the log is now {path}");
+        tracing::warn!("what another program put into the log is now {path}");
     }
 }
 

@@ -33,8 +33,6 @@ use kvraft_rpc::client_messages::MAX_TIMEOUT;
 use kvraft_storage::Disk;
 use kvraft_types::{LeaseId, NodeId, Revision, Term};
 
-const LOG_TARGET: &str = "kvraft::node::grpc_backend";
-
 /// Backend of the connections on the replica's thread.
 pub struct GrpcBackend<C: WireFormat, D: Disk> {
     pub desk: Rc<InFlightRequests>,
@@ -123,7 +121,7 @@ impl<C: WireFormat, D: Disk + 'static> Backend for GrpcBackend<C, D> {
         async move {
             let result = operators.submit(order.clone(), timeout).await;
             let text = admin_log::describe(&order, &result);
-            tracing::info!(target: LOG_TARGET, "an etcd client's {text}");
+            tracing::info!("an etcd client's {text}");
             result
         }
         .boxed_local()
@@ -185,10 +183,7 @@ fn log_timeout(response: &Response, throttle: &LogThrottle) {
     if let Response::Unknown(why) | Response::Refused { why: TimedOut, message: why } = response
         && let Some(held_back) = throttle.allow()
     {
-        tracing::warn!(
-            target: LOG_TARGET, held_back,
-            "returned \"request timed out\" to an etcd client: {why}"
-        );
+        tracing::warn!(held_back, "returned \"request timed out\" to an etcd client: {why}");
     }
 }
 

@@ -22,8 +22,6 @@ use kvraft_peer::{self as peer_messages, WireFormat};
 use kvraft_schema::control_capnp::hold as schema;
 use kvraft_types::NodeId;
 
-const LOG_TARGET: &str = "kvraft::node::hold";
-
 /// Maximum duration of a hold, in case its owner is suspended.
 const MAX_HOLD: Duration = Duration::from_secs(60);
 
@@ -107,10 +105,10 @@ pub(crate) fn deliver_saved_messages<C: WireFormat>(config: &NodeConfig, inbox: 
     match deliver(&path, config, inbox) {
         Ok(None) => {}
         Ok(Some(count)) => {
-            tracing::info!(target: LOG_TARGET, "received {count} messages from before the fork");
+            tracing::info!("received {count} messages from before the fork");
         }
         // Consensus tolerates their loss.
-        Err(error) => tracing::warn!(target: LOG_TARGET, "{}: {error}", path.display()),
+        Err(error) => tracing::warn!("{}: {error}", path.display()),
     }
 }
 

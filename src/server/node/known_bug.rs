@@ -6,8 +6,6 @@
 
 use kvraft_known_bugs::{EnabledBug, KnownBug};
 
-const LOG_TARGET: &str = "kvraft::node::museum";
-
 /// Environment variable that names the bug.
 pub const VARIABLE: &str = "KVRAFT_BUG";
 
@@ -21,9 +19,6 @@ pub fn from_environment() -> Result<EnabledBug, String> {
     let Some(bug) = KnownBug::named(&name) else {
         return Err(format!("`{name}` is not a known bug; `kvctl sim --help` lists them"));
     };
-    tracing::warn!(
-        target: LOG_TARGET,
-        "the known bug `{name}` is deliberately enabled on this node"
-    );
+    tracing::warn!("the known bug `{name}` is deliberately enabled on this node");
     Ok(EnabledBug::with(bug))
 }

@@ -61,7 +61,6 @@ mod condition;
 pub mod control_server;
 mod core_choice;
 #[doc(hidden)]
-pub mod deprecated;
 mod entry;
 mod error;
 pub mod etcd_metrics;

@@ -5,8 +5,6 @@ use std::io::{Write, stderr};
 use nix::sys::resource::{RLIM_INFINITY, Resource, getrlimit};
 use tokio::sync::SetOnce;
 
-const LOG_TARGET: &str = "kvraft::node::run";
-
 /// Message of the first panic in this process. Tokio would otherwise only end the task.
 static FIRST_PANIC: SetOnce<String> = SetOnce::const_new();
 
@@ -23,7 +21,7 @@ pub fn install() {
     let previous_hook = std::panic::take_hook();
     let wants_backtrace = std::env::var_os("RUST_BACKTRACE").is_some_and(|value| value != "0");
     std::panic::set_hook(Box::new(move |panic| {
-        tracing::error!(target: LOG_TARGET, "{panic}");
+        tracing::error!("{panic}");
         if wants_backtrace && is_memory_limited() {
             // A failure to report must not cause another panic.
             let _ = writeln!(stderr(), "{panic}");

@@ -31,8 +31,6 @@ use kvraft_peer::{self as peer_messages, Batch, WireFormat};
 use kvraft_schema::peer_capnp::{batch, discovery, peer as schema};
 use kvraft_types::{ClusterId, NodeId};
 
-const LOG_TARGET: &str = "kvraft::node::peer_server";
-
 /// Maximum number of senders that are remembered for logging and counting.
 const MAX_TRACKED_SENDERS: usize = 64;
 
@@ -147,7 +145,7 @@ impl<C: WireFormat> PeerServer<C> {
         self.refused.set(self.refused.get() + 1);
         let mut logged = self.logged.borrow_mut();
         if logged.len() < MAX_TRACKED_SENDERS && logged.insert(from) {
-            tracing::warn!(target: LOG_TARGET, peer = %from, "refused messages: {why}");
+            tracing::warn!(peer = %from, "refused messages: {why}");
         }
         capnp::Error::failed(why)
     }

@@ -48,8 +48,6 @@ use routes::RemovalCheck;
 
 pub(crate) use release_check::allows_old_releases;
 
-const LOG_TARGET: &str = "kvraft::node::peers";
-
 /// One peer.
 #[derive(Debug)]
 struct Peer<C: WireFormat> {
@@ -268,10 +266,7 @@ impl<C: WireFormat> Peers<C> {
             let policies = self.policies.get(to).map_or(&[][..], Vec::as_slice);
             if let Err(error) = set_faults(&mut peer.faults, policies, now) {
                 // Policies are validated where they arrive.
-                tracing::error!(
-                    target: LOG_TARGET, peer = %to,
-                    "cannot apply an invalid fault: {error}"
-                );
+                tracing::error!(peer = %to, "cannot apply an invalid fault: {error}");
             }
         }
     }

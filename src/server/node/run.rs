@@ -50,8 +50,6 @@ use kvraft_replica::{Fatal, Options, Replica};
 use kvraft_storage::{DiskError, FileDisk, LogOptions};
 use kvraft_types::Random;
 
-pub(crate) const LOG_TARGET: &str = "kvraft::node::run";
-
 /// Interval between two calls of [`CoreParts::inspect`].
 const INSPECTION_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -101,7 +99,7 @@ pub(super) async fn run_node<C: WireFormat>(
         node.view.replica.borrow_mut().adapt_timeouts();
     }
     if let Some(version) = options.max_version {
-        tracing::info!(target: LOG_TARGET, "the state machine is held at version {version}");
+        tracing::info!("the state machine is held at version {version}");
         node.view.replica.borrow_mut().hold_version(version);
     }
     deliver_saved_messages(&node.config, &node.inbox);
@@ -147,7 +145,7 @@ pub(super) async fn run_node<C: WireFormat>(
         }
         noticed = files.run() => {
             turns.abort();
-            tracing::error!(target: LOG_TARGET, "{noticed}: this node stops serving");
+            tracing::error!("{noticed}: this node stops serving");
             replica.borrow_mut().end_record(node.view.clock.now());
             (Ok(()), Some(noticed))
         }
@@ -162,12 +160,12 @@ pub(super) async fn run_node<C: WireFormat>(
     match files.finish(noticed, memory, node.stop.is_asked()).await {
         Ending::Intact => result.map(|()| RunEnd::Stopped),
         Ending::Saved(why) if node.stop.is_asked() => {
-            tracing::warn!(target: LOG_TARGET, "{why}");
+            tracing::warn!("{why}");
             Ok(RunEnd::Stopped)
         }
         Ending::Saved(why) => Ok(RunEnd::NeedsRestart(why)),
         Ending::Failed(why) if memory == MemoryState::Suspect => {
-            tracing::error!(target: LOG_TARGET, "{why}");
+            tracing::error!("{why}");
             result.map(|()| RunEnd::Stopped)
         }
         Ending::Failed(why) => Err(why.into()),
@@ -213,30 +211,21 @@ fn open<C: WireFormat>(
         keys.check(&config, &replica.status().consensus.configuration)?;
     }
     if let Some(tear) = &report.tear {
-        tracing::warn!(
-            target: LOG_TARGET,
-            "the last stop left a torn write, which was never acknowledged: {tear}"
-        );
+        tracing::warn!("the last stop left a torn write, which was never acknowledged: {tear}");
     }
     if let Some(first) = report.damaged.first() {
         let (count, index) = (report.damaged.len(), first.index);
-        tracing::warn!(target: LOG_TARGET,
+        tracing::warn!(
             "{count} entries of the log are damaged, the first at index {index} ({}, offset {}): \
              this node will fetch them from its peers before it takes part",
             first.file,
             first.offset
         );
     }
-    tracing::info!(
-        target: LOG_TARGET, last_index = %report.last_index,
-        "recovered the log in {:?}", clock.uptime()
-    );
+    tracing::info!(last_index = %report.last_index, "recovered the log in {:?}", clock.uptime());
     if config.record {
         let place = config.directory.join("record");
-        tracing::info!(
-            target: LOG_TARGET,
-            "recording the inputs of the consensus core in {}", place.display()
-        );
+        tracing::info!("recording the inputs of the consensus core in {}", place.display());
         let options = recorder::Options::new(place, config.cluster, config.node);
         replica.record(Box::new(Recorder::start(&options)?));
     }

@@ -60,8 +60,6 @@ use kvraft_schema::peer_capnp::peer as schema;
 use kvraft_simplex::keys::Ed25519;
 use kvraft_types::{ClusterId, NodeId};
 
-const LOG_TARGET: &str = "kvraft::node::sender";
-
 /// Maximum size of a batch in bytes, unless a single message is larger.
 const MAX_BATCH_BYTES: usize = 512 << 10;
 
@@ -256,10 +254,7 @@ impl<C: WireFormat> PeerSender<C> {
             self.link.failures.set(self.link.failures.get() + 1);
             self.link.queue.borrow_mut().drop_bulk();
             if let Some(held_back) = throttle.allow() {
-                tracing::info!(
-                    target: LOG_TARGET, peer = %self.to, held_back,
-                    "not connected: {ended}"
-                );
+                tracing::info!(peer = %self.to, held_back, "not connected: {ended}");
             }
             if !should_wait {
                 continue;
@@ -396,7 +391,7 @@ impl<'s, C: WireFormat> PeerConnection<'s, C> {
         }
         self.window = WINDOW;
         if !link.connected.replace(true) {
-            tracing::info!(target: LOG_TARGET, peer = %self.sender.to, "connected");
+            tracing::info!(peer = %self.sender.to, "connected");
         }
         Ok(())
     }

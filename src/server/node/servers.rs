@@ -41,8 +41,6 @@ use kvraft_replica::transport::has_removed;
 use kvraft_rpc::{self as rpc, KeptSocket, Limits, Server, ServerOptions, Socket, listen_within};
 use kvraft_storage::Disk;
 
-const LOG_TARGET: &str = "kvraft::node::servers";
-
 /// Maximum numbers of open connections, by socket.
 const MAX_CLIENTS: usize = 1024;
 const MAX_PEERS: usize = 128;
@@ -212,7 +210,6 @@ fn native_server(services: Rc<ClientServices>) -> NativeServer {
         Box::pin(async move {
             let Ok(_slot) = slot else {
                 return tracing::warn!(
-                    target: LOG_TARGET,
                     "closed a client's connection: {MAX_CLIENTS} native clients are connected"
                 );
             };

@@ -5,8 +5,6 @@ use std::sync::Arc;
 
 use tokio::sync::Notify;
 
-const LOG_TARGET: &str = "kvraft::node::stop";
-
 /// Request to stop, made by a signal or an operator, and handled by the event loop.
 #[derive(Debug)]
 pub struct Shutdown {
@@ -36,7 +34,7 @@ impl Shutdown {
     /// Asks the node to stop.
     pub fn ask(&self, who: &str) {
         if !self.requested.replace(true) {
-            tracing::info!(target: LOG_TARGET, "stopping: requested by {who}");
+            tracing::info!("stopping: requested by {who}");
         }
         self.on_request.notify_one();
         self.notify.notify_one();

@@ -8,8 +8,6 @@ use kvraft_observe::log::LogContext;
 use kvraft_replica::{CorePosition, Replica};
 use kvraft_storage::Disk;
 
-const LOG_TARGET: &str = "kvraft::node::chronicle";
-
 /// Logs a node's elections, conflicts and snapshots.
 #[derive(Debug)]
 pub struct StateChangeLog {
@@ -32,8 +30,8 @@ impl StateChangeLog {
         }
         self.is_recovering = !self.is_recovering;
         match replica.status().repair {
-            Some(repair) => tracing::warn!(target: LOG_TARGET, "{}", repair.waits_for),
-            None => tracing::info!(target: LOG_TARGET, "repaired the log, and votes again"),
+            Some(repair) => tracing::warn!("{}", repair.waits_for),
+            None => tracing::info!("repaired the log, and votes again"),
         }
         self.is_recovering
     }
@@ -58,21 +56,18 @@ fn log_changes(before: &CorePosition, now: &CorePosition) {
     if now.role != before.role {
         match now.role {
             Role::PreCandidate => {
-                tracing::info!(
-                    target: LOG_TARGET, %term, %index,
-                    "heard from no leader; starting a pre-vote"
-                );
+                tracing::info!(%term, %index, "heard from no leader; starting a pre-vote");
             }
             Role::Candidate => {
-                tracing::info!(target: LOG_TARGET, %term, %index, "started an election")
+                tracing::info!(%term, %index, "started an election")
             }
-            Role::Leader => tracing::info!(target: LOG_TARGET, %term, %index, "became leader"),
+            Role::Leader => tracing::info!(%term, %index, "became leader"),
             Role::Follower if before.role == Role::Leader => {
-                tracing::warn!(target: LOG_TARGET, %term, %index, "stepped down as leader");
+                tracing::warn!(%term, %index, "stepped down as leader");
             }
-            Role::Learner => tracing::info!(target: LOG_TARGET, %term, %index, "became a learner"),
+            Role::Learner => tracing::info!(%term, %index, "became a learner"),
             Role::Follower if before.role == Role::Learner => {
-                tracing::info!(target: LOG_TARGET, %term, %index, "became a voter");
+                tracing::info!(%term, %index, "became a voter");
             }
             Role::Follower => {}
         }
@@ -80,27 +75,23 @@ fn log_changes(before: &CorePosition, now: &CorePosition) {
     if now.leader != before.leader && now.role != Role::Leader {
         match now.leader {
             Some(leader) => {
-                tracing::info!(target: LOG_TARGET, %term, %index, %leader, "following a leader")
+                tracing::info!(%term, %index, %leader, "following a leader")
             }
             None if !now.role.is_candidate() => {
-                tracing::info!(target: LOG_TARGET, %term, %index, "no leader is known")
+                tracing::info!(%term, %index, "no leader is known")
             }
             None => {}
         }
     }
     if now.snapshots_installed > before.snapshots_installed {
-        tracing::info!(
-            target: LOG_TARGET, %term, index = %now.snapshot_index,
-            "installed a snapshot"
-        );
+        tracing::info!(%term, index = %now.snapshot_index, "installed a snapshot");
     } else if now.snapshot_index > before.snapshot_index {
-        tracing::info!(target: LOG_TARGET, %term, index = %now.snapshot_index, "took a snapshot");
+        tracing::info!(%term, index = %now.snapshot_index, "took a snapshot");
     }
     if now.removals > before.removals
         && let Some((first, last)) = now.removed
     {
-        tracing::warn!(target: LOG_TARGET,
-            %term,
+        tracing::warn!(%term,
             %index,
             "removed uncommitted entries {first} to {last}, which conflict with the leader's log"
         );

@@ -23,8 +23,6 @@ use tokio::sync::oneshot;
 
 use kvraft_types::{NodeId, TraceContext};
 
-const LOG_TARGET: &str = "kvraft::observe::trace::export";
-
 /// Role of a span in a call between programs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SpanRole {
@@ -124,7 +122,7 @@ pub fn shutdown(timeout: Duration) {
     if let Some(exporter) = EXPORTER.get()
         && let Err(error) = exporter.processor.shutdown_with_timeout(timeout)
     {
-        tracing::warn!(target: LOG_TARGET, %error, "could not export all traces");
+        tracing::warn!(%error, "could not export all traces");
     }
 }
 

@@ -43,8 +43,6 @@ use super::{MetricsToken, Registry};
 use kvraft_net::tls::{AcceptError, Acceptor, MaybeTlsStream, Protocol, until_rejected};
 use kvraft_types::TraceContext;
 
-const LOG_TARGET: &str = "kvraft::observe::http";
-
 /// Time for a refused client to read the reason.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -270,10 +268,7 @@ async fn serve(
                 Err(error) => {
                     // The usual cause is a lack of file descriptors. Give open connections time to
                     // end.
-                    tracing::warn!(
-                        target: LOG_TARGET, %error,
-                        "cannot accept a metrics connection"
-                    );
+                    tracing::warn!(%error, "cannot accept a metrics connection");
                     tokio::time::sleep(Duration::from_millis(100)).await;
                 }
             },
@@ -309,11 +304,11 @@ async fn handle_connection(
     match acceptor.accept(stream).await {
         Ok(stream) => tokio::select! {
             why = until_rejected(stream.remote()) => {
-                tracing::warn!(target: LOG_TARGET, "closed a connection: {why}");
+                tracing::warn!("closed a connection: {why}");
             }
             () = serve_request(stream, limits, handlers, permits) => {}
         },
-        Err(AcceptError::Refused(why)) => tracing::warn!(target: LOG_TARGET, "{why}"),
+        Err(AcceptError::Refused(why)) => tracing::warn!("{why}"),
         Err(AcceptError::Silent) => {}
     }
 }
@@ -373,10 +368,10 @@ async fn serve_request(
     };
     tokio::select! {
         ended = connection => tracing::trace!(
-            target: LOG_TARGET, ?ended,
+            ?ended,
             "a metrics connection ended"
         ),
-        () = is_over => tracing::trace!(target: LOG_TARGET, "a metrics connection timed out"),
+        () = is_over => tracing::trace!("a metrics connection timed out"),
     }
 }
 

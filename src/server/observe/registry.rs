@@ -19,8 +19,6 @@ use super::histogram_alias::RenamedHistogram;
 use super::process::ProcessStats;
 use super::{StaticCounters, StaticHistograms, VERSION, build_info};
 
-const LOG_TARGET: &str = "kvraft::observe::registry";
-
 /// Bucket bounds for durations, in seconds: from 50 µs (the fsync of a fast disk) to 13 s, each
 /// twice the previous one.
 pub const LATENCY_BUCKETS: [f64; 19] = [
@@ -345,7 +343,7 @@ impl ProcessMetrics {
         let stats = match ProcessStats::of_self() {
             Ok(stats) => stats,
             Err(error) => {
-                tracing::warn!(target: LOG_TARGET, %error, "cannot refresh the process metrics");
+                tracing::warn!(%error, "cannot refresh the process metrics");
                 // An old count would silence the alert when no descriptor is left.
                 if let Some(limit) = error.reached_fd_limit() {
                     self.open_fds.set(as_gauge(limit));

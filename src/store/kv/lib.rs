@@ -45,7 +45,6 @@ pub mod auth;
 pub mod cluster_info;
 mod codec;
 mod command;
-mod deprecated;
 mod duplicates;
 mod encoding;
 pub mod hash;

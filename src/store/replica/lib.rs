@@ -38,7 +38,6 @@ pub mod common_snapshots;
 mod context;
 mod core_driver;
 pub mod deception;
-mod deprecated;
 pub mod divergence;
 pub mod forward;
 mod forward_filter;

@@ -16,11 +16,11 @@ fn assert_violates(bug: Bug, property: &str, mut bounds: Bounds) {
     bounds.setup.bugs = EnabledBug::with(bug);
     bounds.setup.properties_only = true;
     let (report, mut space) = explore(bounds);
-    println!("{bug}: {}", report.line());
-    let finding = report.finding.unwrap_or_else(|| panic!("{bug} was not found"));
+    println!("{bug:?}: {}", report.line());
+    let finding = report.finding.unwrap_or_else(|| panic!("{bug:?} was not found"));
     println!("{}", trace::render(&mut space, &finding));
     let found = &finding.violation.property;
-    assert!(found.starts_with(property), "{bug} breaks {property}, and this was {found}");
+    assert!(found.starts_with(property), "{bug:?} breaks {property}, and this was {found}");
 }
 
 #[test]

@@ -20,7 +20,7 @@ mod targets;
 
 use std::path::Path;
 
-use kvraft::types::Random;
+use kvraft_types::Random;
 use targets::{ALL, Target};
 
 /// Number of generated inputs for each target.

@@ -1,10 +1,10 @@
 //! Regression tests for bugs that the fuzzer has found in the core.
 
-use kvraft::consensus::raft::{Message, Raft};
-use kvraft::consensus::{
+use kvraft_consensus::raft::{Message, Raft};
+use kvraft_consensus::{
     Config, Configuration, Consensus, Effect, Input, PersistedState, Role, SnapshotMetadata,
 };
-use kvraft::types::{Instant, LogIndex, NodeId, Term};
+use kvraft_types::{Instant, LogIndex, NodeId, Term};
 
 /// 1. Node 2 sends node 1 the last part of a snapshot of entry 9. Node 1's disk begins to write it.
 /// 2. Node 1 becomes a candidate. Node 3 votes for it, although node 3 has entry 9 and node 1 does

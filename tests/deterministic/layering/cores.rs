@@ -17,9 +17,6 @@ const ADAPTERS: &[(&str, &str)] = &[
     ("src/lab/sim/core_choice.rs", "chooses the core"),
     ("src/cluster/supervisor/core_choice.rs", "chooses the core"),
     ("src/cluster/etcd-member/status.rs", "reads the state of etcd's Raft"),
-    ("src/released/", "keeps released paths"),
-    ("src/server/node/deprecated.rs", "keeps released methods"),
-    ("src/lab/sim/deprecated.rs", "keeps released methods"),
 ];
 
 /// Files of tests that their names do not show to be tests.

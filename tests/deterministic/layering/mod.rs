@@ -5,7 +5,6 @@
 //! - Outside `consensus`, only a few adapter files name Raft.
 //! - Commands do not get the means to tell the engines apart.
 //! - Only the simulator, scripts, and nodes built with the feature `museum`, enable a known bug.
-//! - Log statements name their target, so that moving a file does not break `KVRAFT_LOG` filters.
 //! - Lines have at most 100 columns. A file of more than 500 lines gives its reason in the first
 //!   ten, after `Why this file is long:`.
 //!
@@ -159,20 +158,6 @@ fn no_node_can_be_given_a_bug() {
     }
 }
 
-#[test]
-fn log_statements_name_their_target() {
-    let statement =
-        regex::Regex::new(r"(?-u)\b(error|warn|info|debug|trace)!\(\s*(target:)?").unwrap();
-    let mut count = 0;
-    for (name, text) in sources(&["src"]).iter().filter(|(name, _)| !name.ends_with("tests.rs")) {
-        for found in statement.captures_iter(text) {
-            assert!(found.get(2).is_some(), "{name}: add `target: LOG_TARGET` to `{}`", &found[0]);
-            count += 1;
-        }
-    }
-    assert!(count > 50, "the test must find the log statements, found {count}");
-}
-
 /// Places that name a bug and must not.
 fn bugs(name: &str, text: &str) -> Vec<String> {
     let is_test = name.contains("/tests/") || name.ends_with("/tests.rs");
@@ -185,7 +170,7 @@ fn bugs(name: &str, text: &str) -> Vec<String> {
         let code = line.split("//").next().unwrap_or_default();
         let asked = if honours { question.find_iter(code).count() } else { 0 };
         let named = code.matches("Bug::").count() - code.matches("EnabledBug::").count();
-        code.contains("EnabledBug::with") || code.contains("EnabledBug::only") || named > asked
+        code.contains("EnabledBug::with") || named > asked
     };
     let lines = text.lines().enumerate().filter(|(_, line)| is_wrong(line));
     lines.map(|(at, line)| format!("{name}:{}: {}", at + 1, line.trim())).collect()
@@ -204,7 +189,7 @@ fn sources(roots: &[&str]) -> Vec<(String, String)> {
     let mut waiting: Vec<PathBuf> = roots.iter().map(|root| package.join(root)).collect();
     let mut files = Vec::new();
     while let Some(path) = waiting.pop() {
-        if path.ends_with("schema/compiled") || is_released_api(&path) {
+        if path.ends_with("schema/compiled") {
             continue;
         }
         if path.is_dir() {
@@ -218,10 +203,6 @@ fn sources(roots: &[&str]) -> Vec<(String, String)> {
     }
     files.sort();
     files
-}
-
-fn is_released_api(path: &Path) -> bool {
-    path.ends_with("api.rs") && path.ancestors().any(|it| it.ends_with("tests/released"))
 }
 
 /// Returns the crate and module path of a file: `src/store/kv/auth/mod.rs` is `[kv, auth]`.
@@ -295,7 +276,7 @@ mod the_test_itself {
         ] {
             assert_eq!(violations("src/store/kv/command.rs", text), Vec::<String>::new(), "{text}");
         }
-        assert!(!is_refused("bin/kvctl.rs", "fn main() { kvraft::cli::main() }"));
+        assert!(!is_refused("bin/kvctl.rs", "fn main() { kvraft_kvctl::main() }"));
         assert!(!is_refused("src/lib.rs", "pub mod node;"));
     }
 

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use kvraft::kv::{Command, Operation};
-use kvraft::replica::{AdminRequest, AdminResult, Request};
-use kvraft::sim::schedule::SimFaultKind;
-use kvraft::storage::LogStatus;
-use kvraft::types::NodeId;
+use kvraft_kv::{Command, Operation};
+use kvraft_protocol::{AdminRequest, AdminResult, Request};
+use kvraft_sim::schedule::SimFaultKind;
+use kvraft_storage::LogStatus;
+use kvraft_types::NodeId;
 
 use crate::replica::world::{FOREVER, MILLI, TestResult, World};
 

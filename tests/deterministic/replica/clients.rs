@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use kvraft::kv::{
+use kvraft_kv::{
     Answer, Command, Operation, OperationResult, Outcome, Query, SessionId, SessionStamp,
 };
-use kvraft::replica::{Consistency, RefusalReason, Request, Response};
-use kvraft::types::{LogIndex, NodeId, Random, RequestId, Revision};
+use kvraft_protocol::{Consistency, RefusalReason, Request, Response};
+use kvraft_types::{LogIndex, NodeId, Random, RequestId, Revision};
 
 pub const TIMEOUT: Duration = Duration::from_millis(400);
 

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use kvraft::consensus::Role;
-use kvraft::kv::Outcome;
-use kvraft::replica::{Event, Replica, Response};
-use kvraft::sim::schedule::{SimFaultKind, Target};
-use kvraft::types::{NodeId, Revision, Term};
+use kvraft_consensus::Role;
+use kvraft_kv::Outcome;
+use kvraft_protocol::Response;
+use kvraft_replica::{Event, Replica};
+use kvraft_sim::schedule::{SimFaultKind, Target};
+use kvraft_types::{NodeId, Revision, Term};
 
 use crate::replica::clients::{TIMEOUT, put};
 use crate::replica::world::{FOREVER, MILLI, TestResult, World};

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use kvraft::consensus::Consensus;
-use kvraft::link::Policy;
-use kvraft::replica::{AdminRequest, AdminResult, Event, Response};
-use kvraft::sim::schedule::{SimFaultKind, Target};
-use kvraft::types::NodeId;
+use kvraft_chaos::link::Policy;
+use kvraft_consensus::Consensus;
+use kvraft_protocol::{AdminRequest, AdminResult, Response};
+use kvraft_replica::Event;
+use kvraft_sim::schedule::{SimFaultKind, Target};
+use kvraft_types::NodeId;
 
 use crate::replica::clients::put;
 use crate::replica::slowness::{

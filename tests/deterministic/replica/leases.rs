@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use crate::replica::clients::TIMEOUT;
 use crate::replica::world::{FOREVER, MILLI, TestResult, World};
-use kvraft::kv::{Answer, Command, Operation, PutRequest, RequestOp, Transaction};
-use kvraft::replica::{AdminRequest, LeaseRequest, Request, Response};
-use kvraft::sim::schedule::{SimFaultKind, Target};
-use kvraft::types::{LeaseId, NodeId};
+use kvraft_kv::{Answer, Command, Operation, PutRequest, RequestOp, Transaction};
+use kvraft_protocol::{AdminRequest, LeaseRequest, Request, Response};
+use kvraft_sim::schedule::{SimFaultKind, Target};
+use kvraft_types::{LeaseId, NodeId};
 
 fn write(operation: Operation) -> Request {
     Request::Write { command: Command { session: None, operation }.encode() }

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use kvraft::consensus::raft::Message;
-use kvraft::link::Policy;
-use kvraft::replica::{Event, PeerMessage, Request, Response};
-use kvraft::types::NodeId;
+use kvraft_chaos::link::Policy;
+use kvraft_consensus::raft::Message;
+use kvraft_protocol::{Request, Response};
+use kvraft_replica::{Event, PeerMessage};
+use kvraft_types::NodeId;
 
 use crate::replica::clients::{get, put};
 use crate::replica::slowness::{SECOND, SEEDS, delay, group, slow_links};

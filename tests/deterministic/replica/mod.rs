@@ -22,10 +22,10 @@ mod snapshot_damage;
 mod stories;
 mod world;
 
-use kvraft::replica::{AdminResult, RefusalReason, Response};
-use kvraft::sim::CoverageEvent;
-use kvraft::sim::schedule::{SimFaultKind, Target};
-use kvraft::types::NodeId;
+use kvraft_protocol::{AdminResult, RefusalReason, Response};
+use kvraft_sim::CoverageEvent;
+use kvraft_sim::schedule::{SimFaultKind, Target};
+use kvraft_types::NodeId;
 use world::{FOREVER, MILLI, TestResult, World};
 
 struct Totals {
@@ -148,7 +148,7 @@ fn a_full_disk_refuses_writes_and_recovers() -> TestResult {
     let Response::Answer(answer) = world.ask_alone(clients::get()) else {
         panic!("a full disk does not keep anybody from reading");
     };
-    let answer = kvraft::kv::Answer::decode(&answer).expect("our own answer");
+    let answer = kvraft_kv::Answer::decode(&answer).expect("our own answer");
     assert_eq!(answer.items[0].version, written, "acknowledged writes survive");
     world.end_fault(full_disk)?;
     let again = (0..1000).find(|_| matches!(put(&mut world), Response::Written(_)));

@@ -3,9 +3,10 @@
 
 use std::time::Duration;
 
-use kvraft::kv::{Command, Operation};
-use kvraft::replica::{Event, LeaseRequest, MemberRequest, MemberResult, Request, Response};
-use kvraft::types::{LeaseId, NodeId};
+use kvraft_kv::{Command, Operation};
+use kvraft_protocol::{LeaseRequest, MemberRequest, MemberResult, Request, Response};
+use kvraft_replica::Event;
+use kvraft_types::{LeaseId, NodeId};
 
 use crate::replica::world::{TestResult, World};
 

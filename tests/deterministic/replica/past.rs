@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use kvraft::kv::{
-    Command, Operation, OperationResult, Outcome, PutRequest, RequestOp, Transaction,
-};
-use kvraft::replica::{RefusalReason, Replica, Request, Response};
-use kvraft::sim::schedule::{SimFaultKind, Target};
-use kvraft::types::{LogIndex, NodeId, Revision};
+use kvraft_kv::{Command, Operation, OperationResult, Outcome, PutRequest, RequestOp, Transaction};
+use kvraft_protocol::{RefusalReason, Request, Response};
+use kvraft_replica::Replica;
+use kvraft_sim::schedule::{SimFaultKind, Target};
+use kvraft_types::{LogIndex, NodeId, Revision};
 
 use crate::replica::clients;
 use crate::replica::world::{FOREVER, TestResult, World};

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use kvraft::consensus::MembershipChange;
-use kvraft::link::Policy;
-use kvraft::replica::AdminRequest;
-use kvraft::sim::schedule::{SimFaultKind, Target};
-use kvraft::types::NodeId;
+use kvraft_chaos::link::Policy;
+use kvraft_consensus::MembershipChange;
+use kvraft_protocol::AdminRequest;
+use kvraft_sim::schedule::{SimFaultKind, Target};
+use kvraft_types::NodeId;
 
 use crate::replica::world::{FOREVER, MILLI, TestResult, World};
 

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use kvraft::consensus::GroupCommit;
-use kvraft::types::{LogIndex, NodeId};
+use kvraft_consensus::GroupCommit;
+use kvraft_types::{LogIndex, NodeId};
 
 use crate::replica::world::{TestResult, World};
 

@@ -3,12 +3,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use kvraft::replica::{
-    AdminRequest, AdminResult, Event, Output, PeerMessage, RefusalReason, RepairVerdict, Response,
-};
-use kvraft::sim::node::CLUSTER;
-use kvraft::storage::{Identity, LogOptions, MemoryDisk, SegmentLog};
-use kvraft::types::{LogIndex, NodeId, Term};
+use kvraft_protocol::{AdminRequest, AdminResult, RefusalReason, Response};
+use kvraft_replica::{Event, Output, PeerMessage, RepairVerdict};
+use kvraft_sim::node::CLUSTER;
+use kvraft_storage::{Identity, LogOptions, MemoryDisk, SegmentLog};
+use kvraft_types::{LogIndex, NodeId, Term};
 
 use crate::replica::clients;
 use crate::replica::world::{TestResult, World};

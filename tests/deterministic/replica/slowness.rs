@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use kvraft::consensus::{Consensus, Role, Timeouts};
-use kvraft::link::Policy;
-use kvraft::replica::{AdminRequest, Event, Response};
-use kvraft::sim::schedule::{CrashLoss, SimFaultKind, Target};
-use kvraft::types::{NodeId, Term};
+use kvraft_chaos::link::Policy;
+use kvraft_consensus::{Consensus, Role, Timeouts};
+use kvraft_protocol::{AdminRequest, Response};
+use kvraft_replica::Event;
+use kvraft_sim::schedule::{CrashLoss, SimFaultKind, Target};
+use kvraft_types::{NodeId, Term};
 
 use crate::replica::clients::{get, put};
 use crate::replica::world::{FOREVER, MILLI, TestResult, World};

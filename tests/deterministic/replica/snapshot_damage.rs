@@ -4,11 +4,11 @@
 
 use std::time::Duration;
 
-use kvraft::replica::{AdminRequest, AdminResult};
-use kvraft::storage::inspect::inspect;
-use kvraft::types::{LogIndex, NodeId};
+use kvraft_protocol::{AdminRequest, AdminResult};
 use kvraft_sim::coverage;
+use kvraft_storage::inspect::inspect;
 use kvraft_storage::memory_disk::replace_file;
+use kvraft_types::{LogIndex, NodeId};
 
 use crate::replica::repair::{cluster, restart};
 use crate::replica::world::{TestResult, World};

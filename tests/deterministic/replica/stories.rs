@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use kvraft::consensus::{MembershipChange, Role};
-use kvraft::known_bugs::{Bug, EnabledBug};
-use kvraft::kv::version::LATEST_VERSION;
-use kvraft::replica::{AdminRequest, AdminResult, Event, RefusalReason, Replica, Response};
-use kvraft::types::{LogIndex, NodeId};
+use kvraft_consensus::{MembershipChange, Role};
+use kvraft_known_bugs::{Bug, EnabledBug};
+use kvraft_kv::version::LATEST_VERSION;
+use kvraft_protocol::{AdminRequest, AdminResult, RefusalReason, Response};
+use kvraft_replica::{Event, Replica};
+use kvraft_types::{LogIndex, NodeId};
 
 use crate::replica::clients;
 use crate::replica::world::{MILLI, TestResult, World};
@@ -298,6 +299,6 @@ fn known_bugs_are_detected() {
             let lived = std::panic::catch_unwind(life);
             lived.unwrap_or_else(|_| Err("an invariant broke".into())).is_err()
         });
-        assert!(noticed.is_some(), "sixty runs did not detect {bug}");
+        assert!(noticed.is_some(), "sixty runs did not detect {bug:?}");
     }
 }

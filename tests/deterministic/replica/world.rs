@@ -4,22 +4,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use kvraft::consensus::raft::{Message, Raft};
-use kvraft::known_bugs::EnabledBug;
-use kvraft::kv::{Answer, Query};
-use kvraft::link::Policy;
-use kvraft::replica::{
-    AdminRequest, AdminResult, Consistency, Counters, Event, Replica, ReplicaStatus, Request,
-    Response,
-};
-use kvraft::retention::Retention;
-use kvraft::sim::node::Node;
-use kvraft::sim::schedule::{CrashLoss, SimFaultKind};
-use kvraft::sim::script::{Script, ScriptEvent};
-use kvraft::sim::simulation::Simulation;
-use kvraft::sim::{PropertyViolation, RunSettings, Schedule};
-use kvraft::storage::MemoryDisk;
-use kvraft::types::{Instant, NodeId, Random, RequestId};
+use kvraft_chaos::link::Policy;
+use kvraft_config::retention::Retention;
+use kvraft_consensus::raft::{Message, Raft};
+use kvraft_known_bugs::EnabledBug;
+use kvraft_kv::{Answer, Query};
+use kvraft_protocol::{AdminRequest, AdminResult, Consistency, Request, Response};
+use kvraft_replica::{Counters, Event, Replica, ReplicaStatus};
+use kvraft_sim::node::Node;
+use kvraft_sim::schedule::{CrashLoss, SimFaultKind};
+use kvraft_sim::script::{Script, ScriptEvent};
+use kvraft_sim::simulation::Simulation;
+use kvraft_sim::{PropertyViolation, RunSettings, Schedule};
+use kvraft_storage::MemoryDisk;
+use kvraft_types::{Instant, NodeId, Random, RequestId};
 
 use crate::replica::clients::{Clients, TIMEOUT};
 use crate::replica::forwards::is_applied_here;
@@ -35,7 +33,7 @@ pub const FOREVER: Duration = Duration::from_secs(86_400);
 const TEST_TICKETS: u64 = 1 << 50;
 
 pub struct World {
-    pub sim: Simulation,
+    pub sim: Simulation<Raft>,
     pub random: Random,
     pub clients: Clients,
     /// Response to the latest [`World::send`].
@@ -115,7 +113,7 @@ impl World {
         })
     }
 
-    pub fn script(&mut self) -> &mut Script {
+    pub fn script(&mut self) -> &mut Script<Raft> {
         self.sim.script().expect("the run is scripted")
     }
 
@@ -137,7 +135,7 @@ impl World {
         NodeId(1 + self.random.below(self.sim.nodes.len() as u64))
     }
 
-    pub fn node(&mut self, id: NodeId) -> &mut Node {
+    pub fn node(&mut self, id: NodeId) -> &mut Node<Raft> {
         &mut self.sim.nodes[index(id)]
     }
 
@@ -164,7 +162,7 @@ impl World {
     /// Calls the simulation, and handles the events that result.
     fn drive<T>(
         &mut self,
-        call: impl FnOnce(&mut Simulation) -> Result<T, PropertyViolation>,
+        call: impl FnOnce(&mut Simulation<Raft>) -> Result<T, PropertyViolation>,
     ) -> TestResult<T> {
         let result = call(&mut self.sim).map_err(describe)?;
         for (id, event) in std::mem::take(&mut self.script().events) {
@@ -173,7 +171,7 @@ impl World {
         Ok(result)
     }
 
-    fn handle(&mut self, id: NodeId, event: ScriptEvent) -> TestResult {
+    fn handle(&mut self, id: NodeId, event: ScriptEvent<Raft>) -> TestResult {
         match event {
             ScriptEvent::Response { ticket, response, revision } => {
                 if let Some(sent) = self.sent_at.remove(&ticket) {

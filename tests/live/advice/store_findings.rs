@@ -1,7 +1,7 @@
 //! The doctor's findings about a cluster at endpoints. Each appears, and its advice clears it.
 //! [`full_store`](super::full_store) covers NOSPACE, and `unseen_members` the check `cluster`.
 
-use kvraft::etcd_client::{Client, Options, pb};
+use kvraft_etcd_client::{Client, Options, pb};
 
 use super::clusters::{ETCD_TLS, external_etcd, start_with_tls, through_shell, with_only};
 use super::following::{assert_accepts_puts, doctor, fill, finding, follow_check, put_large};

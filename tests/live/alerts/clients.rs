@@ -3,8 +3,8 @@
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
-use kvraft::client::{Client, Options};
-use kvraft::observe::ProcessStats;
+use kvraft_client::{Client, Options};
+use kvraft_observe::ProcessStats;
 use tokio::task::{spawn_blocking, spawn_local};
 
 use super::alert;

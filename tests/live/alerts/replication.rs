@@ -1,9 +1,10 @@
 //! Alerts about lagging followers and malformed peer messages.
 
-use kvraft::config::Address;
-use kvraft::rpc::{Connection, Limits, connect, peer_messages};
-use kvraft::schema::peer_capnp;
-use kvraft::types::{ClusterId, NodeId};
+use kvraft_config::Address;
+use kvraft_consensus::raft::Raft;
+use kvraft_rpc::{Connection, Limits, connect};
+use kvraft_schema::peer_capnp;
+use kvraft_types::{ClusterId, NodeId};
 
 use super::alert;
 use super::start_load;
@@ -61,7 +62,7 @@ fn a_message_from_another_cluster_fires_an_alert() {
             Connection::open::<peer_capnp::peer::Client>(stream, Limits::default());
         let mut call = client.deliver_request();
         let route = (ClusterId(1), NodeId(2), NodeId(1));
-        peer_messages::write_batch(route, [].iter(), call.get().init_batch());
+        kvraft_peer::write_batch::<Raft>(route, [].iter(), call.get().init_batch());
         assert!(call.send().promise.await.is_err());
     });
     prometheus.wait_for_alerts(&[alert::MalformedPeer]);

@@ -1,8 +1,9 @@
 //! Clock faults and their effect on elections.
 
-use kvraft::chaos::{ClockFault, NodeFault, NodeSelector};
 use kvraft::testing::Cluster;
-use kvraft::types::Term;
+use kvraft_chaos::ClockFault;
+use kvraft_chaos::released::{NodeFault, NodeSelector};
+use kvraft_types::Term;
 
 use super::support::{assert_fully_healed, node_fault};
 use crate::support::library_cluster::start_cluster;
@@ -12,7 +13,7 @@ fn term(cluster: &Cluster) -> Term {
     cluster.status().unwrap().term
 }
 
-fn clock(who: NodeSelector, fault: ClockFault) -> kvraft::chaos::FaultSpec {
+fn clock(who: NodeSelector, fault: ClockFault) -> kvraft_chaos::released::FaultSpec {
     node_fault(who, NodeFault::Clock(fault))
 }
 

@@ -2,13 +2,13 @@
 
 use std::time::{Duration, Instant};
 
-use kvraft::chaos::{FaultSpec, NodeFault, NodeSelector};
-use kvraft::client::{Client, Options};
-use kvraft::control::State;
-use kvraft::storage::inspect::{Inspection, inspect};
-use kvraft::storage::{DiskFaultPolicy, ReadOnlyDisk, Recovered};
 use kvraft::testing::Cluster;
-use kvraft::types::{LogIndex, NodeId};
+use kvraft_chaos::released::{FaultSpec, NodeFault, NodeSelector};
+use kvraft_client::{Client, Options};
+use kvraft_control::State;
+use kvraft_storage::inspect::{Inspection, inspect};
+use kvraft_storage::{DiskFaultPolicy, ReadOnlyDisk, Recovered};
+use kvraft_types::{LogIndex, NodeId};
 
 use super::support::{assert_fully_healed, node_fault, state};
 use crate::support::library_cluster::start_cluster;

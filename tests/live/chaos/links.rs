@@ -6,14 +6,15 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use kvraft::chaos::{FaultSpec, Flap, Injection, LinkSelector, Links, NodeSelector};
-use kvraft::client::{Client, Options};
-use kvraft::config::{Address, Transport};
-use kvraft::control::{ClusterStatus, NodeClient};
-use kvraft::link::Policy;
-use kvraft::replica::Consistency;
 use kvraft::testing::{Cluster, TIMEOUT};
-use kvraft::types::NodeId;
+use kvraft_chaos::Flap;
+use kvraft_chaos::link::Policy;
+use kvraft_chaos::released::{FaultSpec, Injection, LinkSelector, Links, NodeSelector};
+use kvraft_client::{Client, Options};
+use kvraft_config::{Address, Transport};
+use kvraft_control::{ClusterStatus, NodeClient};
+use kvraft_protocol::Consistency;
+use kvraft_types::NodeId;
 
 use super::support::{Metrics, all, assert_fully_healed};
 use crate::support::TestCluster;

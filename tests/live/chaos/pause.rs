@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use kvraft::chaos::{FaultSpec, NodeFault, NodeSelector};
-use kvraft::control::{NodeClient, State};
 use kvraft::testing::{Cluster, TIMEOUT};
-use kvraft::types::NodeId;
+use kvraft_chaos::released::{FaultSpec, NodeFault, NodeSelector};
+use kvraft_control::{NodeClient, State};
+use kvraft_types::NodeId;
 
 use super::support::{all, assert_fully_healed};
 use crate::support::library_cluster::start_cluster;

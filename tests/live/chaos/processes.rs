@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use kvraft::chaos::{FaultSpec, Injection, NodeFault, NodeSelector};
-use kvraft::control::State;
-use kvraft::supervisor::process::Identity;
 use kvraft::testing::Cluster;
-use kvraft::types::NodeId;
+use kvraft_chaos::released::{FaultSpec, Injection, NodeFault, NodeSelector};
+use kvraft_control::State;
+use kvraft_process::Identity;
+use kvraft_types::NodeId;
 
 use super::support::{assert_fully_healed, node_fault, state};
 use crate::support::library_cluster::start_cluster;

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kvraft::chaos::{FaultSpec, NodeFault, NodeSelector};
-use kvraft::control::State;
 use kvraft::testing::Cluster;
-use kvraft::types::NodeId;
+use kvraft_chaos::released::{FaultSpec, NodeFault, NodeSelector};
+use kvraft_control::State;
+use kvraft_types::NodeId;
 
 use crate::support::http::scrape;
 use crate::support::wait::wait_until;
@@ -67,7 +67,7 @@ pub fn assert_fully_healed(cluster: &Cluster) {
         .wait_until("all nodes have applied and stored the same entries", |status| {
             let reports: Vec<_> = status.nodes.iter().filter_map(|it| it.report.as_ref()).collect();
             let first = reports.first().map(|it| (it.applied_index, it.state_hash.clone()));
-            let is_level = |it: &&kvraft::control::NodeStatus| {
+            let is_level = |it: &&kvraft_control::NodeStatus| {
                 it.revision >= written
                     && it.durable_index == it.last_index
                     && it.applied_index == it.last_index

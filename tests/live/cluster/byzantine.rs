@@ -5,19 +5,20 @@ use std::time::Duration;
 
 use futures::future::join_all;
 
-use kvraft::chaos::{FaultSpec, Links, NodeFault, NodeSelector};
-use kvraft::client::{Client, Consistency, Options, Range};
-use kvraft::config::Address;
-use kvraft::etcd_client::{self, pb};
-use kvraft::link::Policy;
-use kvraft::rpc::{Connection, Limits, client_messages, connect, peer_messages};
-use kvraft::schema::{client_capnp, peer_capnp};
 use kvraft::testing::Cluster;
-use kvraft::types::{LogIndex, NodeId};
+use kvraft_chaos::link::Policy;
+use kvraft_chaos::released::{FaultSpec, Links, NodeFault, NodeSelector};
+use kvraft_client::{Client, Consistency, Options, Range};
+use kvraft_config::Address;
+use kvraft_consensus::raft::Raft;
 use kvraft_consensus::{Algorithm, Lie};
+use kvraft_etcd_client::pb;
 use kvraft_evidence::keys::{PublicKeys, public_keys_file, secret_key_file};
 use kvraft_kv::{Command, Operation, SessionId, SessionStamp};
 use kvraft_protocol::{Request, Response};
+use kvraft_rpc::{Connection, Limits, client_messages, connect};
+use kvraft_schema::{client_capnp, peer_capnp};
+use kvraft_types::{LogIndex, NodeId};
 
 use crate::support::library_cluster::start_cluster_with;
 
@@ -41,7 +42,7 @@ fn a_node_cannot_speak_as_another() {
         let (peer, _open) = open::<peer_capnp::peer::Client>(&status.nodes[0].peer).await;
         let deliver = async |from| {
             let (mut call, route) = (peer.deliver_request(), (status.cluster, from, target));
-            peer_messages::write_batch(route, [].iter(), call.get().init_batch());
+            kvraft_peer::write_batch::<Raft>(route, [].iter(), call.get().init_batch());
             call.send().promise.await.err().map(|error| error.to_string())
         };
         let answer = peer.challenge_request().send().promise.await.unwrap();
@@ -143,7 +144,7 @@ fn each_write_of_an_etcd_client_takes_effect_once() {
     cluster.inject(FaultSpec::Node { nodes: vec![NodeSelector::Node(NodeId(4))], fault }).unwrap();
     let endpoints = cluster.etcd_endpoints().unwrap();
     cluster.block_on(async {
-        let etcd = etcd_client::Client::new(&endpoints[..1], Default::default()).unwrap();
+        let etcd = kvraft_etcd_client::Client::new(&endpoints[..1], Default::default()).unwrap();
         let put = || pb::PutRequest { key: "k".into(), value: "v".into(), ..Default::default() };
         for _ in 0..3 {
             let done = join_all((0..10).map(|_| etcd.put(put()))).await;

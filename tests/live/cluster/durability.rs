@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use kvraft::client::{Client, Options};
-use kvraft::config::{Address, Durability};
-use kvraft::replica::Consistency;
 use kvraft::testing::Cluster;
-use kvraft::types::Random;
+use kvraft_client::{Client, Options};
+use kvraft_config::{Address, Durability};
+use kvraft_protocol::Consistency;
+use kvraft_types::Random;
 
 use crate::support::library_cluster::start_cluster_with;
 use crate::support::{block_on, wait_until};
@@ -51,7 +51,7 @@ fn read_all(cluster: &Cluster) -> BTreeMap<String, String> {
     let client = cluster.client().unwrap();
     cluster.block_on(async {
         let mut all = BTreeMap::new();
-        let mut range = kvraft::client::Range::default();
+        let mut range = kvraft_client::Range::default();
         loop {
             let page = client.range(range.clone(), Consistency::Linearizable).await.unwrap().answer;
             for item in page.items {

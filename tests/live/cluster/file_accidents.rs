@@ -5,7 +5,7 @@ use std::fs;
 use std::process::Command;
 use std::sync::Mutex;
 
-use kvraft::config::NodeConfig;
+use kvraft_config::NodeConfig;
 use kvraft_process::{Identity, running};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvraft::etcd_client::{Client, ConnectError, Options};
 use kvraft::testing::{AsyncCluster, Cluster};
+use kvraft_etcd_client::{Client, ConnectError, Options};
 
 mod clients_example {
     include!("../../../src/testing/examples/clients.rs");

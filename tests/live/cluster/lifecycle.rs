@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use kvraft::config::Transport;
-use kvraft::control::State;
-use kvraft::supervisor::{leak_check, process};
 use kvraft::testing::Cluster;
-use kvraft::types::NodeId;
+use kvraft_config::Transport;
+use kvraft_control::State;
+use kvraft_supervisor::leak_check;
+use kvraft_types::NodeId;
 
 use super::supervisor::processes;
 use crate::support::background::kill_process;
@@ -97,7 +97,7 @@ fn a_panicking_test_cleans_up_its_cluster() {
     });
     assert!(panicked.join().is_err());
     let (directory, node) = receiver.recv_timeout(Duration::from_secs(1)).unwrap();
-    assert!(process::running("kvnode", &node).unwrap().is_empty());
+    assert!(kvraft_process::running("kvnode", &node).unwrap().is_empty());
     assert!(leak_check::find_leaks(&directory).unwrap().is_clean());
     assert!(!directory.path().exists());
 }

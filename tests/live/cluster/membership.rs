@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use kvraft::client::{Client, ClientError, Options};
-use kvraft::control::{NodeStatus, State, SupervisorClient};
-use kvraft::replica::Consistency;
 use kvraft::testing::{Cluster, TIMEOUT};
-use kvraft::types::NodeId;
+use kvraft_client::{Client, ClientError, Options};
+use kvraft_control::{NodeStatus, State, SupervisorClient};
+use kvraft_protocol::Consistency;
+use kvraft_types::NodeId;
 use tokio::task::JoinHandle;
 
 use crate::support::library_cluster::{start_cluster, start_cluster_with};

@@ -9,15 +9,16 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-use kvraft::config::{ClusterConfig, ClusterDirectory};
-use kvraft::control::{
-    Action, ClusterStatus, ControlError, Event, MembershipIntent, NodeState, Retired, State,
-    Stopped, SupervisorClient,
+use kvraft_config::{ClusterConfig, ClusterDirectory};
+use kvraft_control::released::Event;
+use kvraft_control::{
+    Action, ClusterStatus, ControlError, MembershipIntent, NodeState, Retired, State, Stopped,
+    SupervisorClient,
 };
-use kvraft::supervisor::leak_check;
-use kvraft::supervisor::process::{self, Identity};
-use kvraft::supervisor::state::{Retirement, StateFile};
-use kvraft::types::NodeId;
+use kvraft_process::Identity;
+use kvraft_supervisor::leak_check;
+use kvraft_supervisor::state::{Retirement, StateFile};
+use kvraft_types::NodeId;
 use nix::sys::signal::{SIGINT, SIGKILL, SIGSTOP, SIGTERM, Signal, kill};
 use nix::unistd::Pid;
 
@@ -158,10 +159,10 @@ impl Supervisor {
 }
 
 pub(super) fn processes(directory: &ClusterDirectory) -> Vec<Identity> {
-    let mut found = process::running("kvsupd", directory.path()).unwrap();
+    let mut found = kvraft_process::running("kvsupd", directory.path()).unwrap();
     for node in 1..=9 {
         let toml = directory.node(NodeId(node)).node_toml();
-        found.extend(process::running("kvnode", &toml).unwrap());
+        found.extend(kvraft_process::running("kvnode", &toml).unwrap());
     }
     found
 }

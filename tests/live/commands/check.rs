@@ -4,8 +4,8 @@ use std::io::read_to_string;
 
 use crate::support::Home;
 use flate2::read::GzDecoder;
-use kvraft::verify::generate::{GeneratorOptions, generate};
-use kvraft::verify::{History, HistoryVerdict, check};
+use kvraft_checker::generate::{GeneratorOptions, generate};
+use kvraft_checker::{History, HistoryVerdict, check};
 use regex::Regex;
 use serde_json::Value;
 

@@ -5,11 +5,11 @@ use std::path::Path;
 use std::sync::mpsc::channel;
 
 use bytes::Bytes;
-use kvraft::config::Durability;
-use kvraft::consensus::raft::HardState;
-use kvraft::consensus::{Configuration, Entry, Payload, Persist};
-use kvraft::storage::{FileDisk, Identity, LogEvent, LogOptions, SegmentLog};
-use kvraft::types::{ClusterId, Instant, LogIndex, NodeId, Term, WriteId};
+use kvraft_config::Durability;
+use kvraft_consensus::raft::HardState;
+use kvraft_consensus::{Configuration, Entry, Payload, Persist};
+use kvraft_storage::{FileDisk, Identity, LogEvent, LogOptions, SegmentLog};
+use kvraft_types::{ClusterId, Instant, LogIndex, NodeId, Term, WriteId};
 use serde_json::Value;
 
 use crate::support::wait::TIMEOUT;

@@ -43,7 +43,7 @@ fn every_line_has_its_node_term_and_index() {
         assert_eq!((&fields["node"], &leads["level"]), (&node.into(), &"INFO".into()));
         assert!(fields["term"].as_u64() >= Some(2), "{fields}");
         assert!(fields["index"].as_u64() >= Some(2), "{fields}");
-        assert!(fields["target"].as_str().unwrap().starts_with("kvraft::node"), "{fields}");
+        assert!(fields["target"].as_str().unwrap().starts_with("kvraft_node"), "{fields}");
     }
     let stopped = |line: &Value| line_matches(line, Value::Null, "node-stopped");
     assert!(all.iter().any(stopped), "the supervisor's output is missing");

@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use kvraft::chaos::{FaultSpec, NodeSelector};
-use kvraft::consensus::raft::{Message, Raft};
-use kvraft::consensus::{Input, Payload};
-use kvraft::node::recorder::ring;
-use kvraft::record::{
+use kvraft::testing::Cluster;
+use kvraft_chaos::released::{FaultSpec, NodeSelector};
+use kvraft_consensus::raft::{Message, Raft};
+use kvraft_consensus::{Input, Payload};
+use kvraft_node_files::ring;
+use kvraft_record::{
     Divergence, Ending, Header, Reader, Record, Replayed, begin_file, block, replay, write_record,
 };
-use kvraft::testing::Cluster;
-use kvraft::types::NodeId;
+use kvraft_types::NodeId;
 use serde_json::Value;
 
 use crate::support::library_cluster::start_cluster_with;

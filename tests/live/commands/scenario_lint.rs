@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use kvraft::scenario::{Source, read};
+use kvraft_scenario::{Source, read};
 
 fn files(folder: &str) -> Vec<PathBuf> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder);
@@ -55,7 +55,7 @@ fn a_step_takes_the_forms_of_netem() {
         let head = "name = 'a'\nteaches = 'Nothing.'\nnodes = 3\nlasts = '5s'";
         let text = format!("{head}\n[[step]]\ndo = '{action}'\nfor = '1s'\n");
         let scenario = read(Source { name: "a.toml", text: &text });
-        scenario.map(|it| it.steps[0].deed.clone()).unwrap()
+        scenario.map(|it| it.steps[0].action.clone()).unwrap()
     };
     assert_eq!(step("delay 9ms 2ms --links 1-2"), step("delay 9ms --jitter 2ms --links 1-2"));
     assert_eq!(step("duplicate 5% rate 1mbit"), step("rate 125kB dup 5%"));

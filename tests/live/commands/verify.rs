@@ -1,7 +1,7 @@
 //! `kvctl verify` from end to end, on running clusters: output, cleanup and exit codes.
 
-use kvraft::config::ClusterDirectory;
-use kvraft::supervisor::leak_check;
+use kvraft_config::ClusterDirectory;
+use kvraft_supervisor::leak_check;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;

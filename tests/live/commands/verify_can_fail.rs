@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use kvraft::etcd_client::pb::request_op::Request::RequestPut;
-use kvraft::etcd_client::{Client, Options, pb};
 use kvraft_checker::judge::Property;
+use kvraft_etcd_client::pb::request_op::Request::RequestPut;
+use kvraft_etcd_client::{Client, Options, pb};
 use prost::Message;
 use tokio::net::TcpListener;
 

@@ -1,6 +1,6 @@
 //! `kvctl txn` beside `etcdctl txn`: the same script must store the same values.
 
-use kvraft::types::Random;
+use kvraft_types::Random;
 
 use super::run_with_input;
 use crate::support::{Kind, TestCluster, programs};

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use kvraft::grpc::pb::etcdserverpb as pb;
+use kvraft_schema::pb::etcdserverpb as pb;
 use tonic::Code;
 
 use crate::support::etcd_client::{self, Client, watch_stream};

@@ -4,9 +4,9 @@ use crate::support::etcd_client::{Client, assert_error, cluster, connect, get, p
 use crate::support::{TestCluster, block_on, wait_until};
 use bytes::Bytes;
 use http::uri::PathAndQuery;
-use kvraft::grpc::pb::etcdserverpb as pb;
-use kvraft::grpc::pb::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-use kvraft::grpc::pb::etcdserverpb::{request_op, response_op};
+use kvraft_schema::pb::etcdserverpb as pb;
+use kvraft_schema::pb::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use kvraft_schema::pb::etcdserverpb::{request_op, response_op};
 use prost::Message;
 use tonic::client::Grpc;
 use tonic::codec::CompressionEncoding;

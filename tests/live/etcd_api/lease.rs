@@ -7,8 +7,7 @@ use crate::support::etcd_client::{Client, assert_error, cluster, connect, get, p
 use crate::support::wait::{TIMEOUT, eventually};
 use bytes::Bytes;
 use futures::StreamExt;
-use kvraft::grpc::pb::etcdserverpb as pb;
-use kvraft::grpc::pb::{v3electionpb as election, v3lockpb as lock};
+use kvraft_schema::pb::{etcdserverpb as pb, v3electionpb as election, v3lockpb as lock};
 use tonic::{Code, Request, Status, Streaming};
 
 impl Client {
@@ -49,7 +48,7 @@ impl Client {
     /// Returns the keys with this prefix, and the store's revision.
     async fn keys(&self, start: &str) -> (Vec<String>, i64) {
         let found = self.range(prefix(start)).await.unwrap();
-        let name = |kv: &kvraft::grpc::pb::mvccpb::KeyValue| text(&kv.key);
+        let name = |kv: &kvraft_schema::pb::mvccpb::KeyValue| text(&kv.key);
         (found.kvs.iter().map(name).collect(), found.header.unwrap().revision)
     }
 

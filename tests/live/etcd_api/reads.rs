@@ -6,8 +6,8 @@ use std::time::Duration;
 use crate::support::block_on;
 use crate::support::etcd_client::watch_stream::key;
 use crate::support::etcd_client::{Client, cluster, connect, get};
-use kvraft::grpc::pb::etcdserverpb as pb;
-use kvraft::grpc::pb::etcdserverpb::{request_op, response_op};
+use kvraft_schema::pb::etcdserverpb as pb;
+use kvraft_schema::pb::etcdserverpb::{request_op, response_op};
 use tonic::Status;
 
 impl Client {

@@ -1,7 +1,7 @@
 //! The two limits on one request, by default and as settings.
 
-use kvraft::grpc::pb::etcdserverpb as pb;
-use kvraft::grpc::pb::etcdserverpb::request_op::Request::{RequestPut, RequestRange};
+use kvraft_schema::pb::etcdserverpb as pb;
+use kvraft_schema::pb::etcdserverpb::request_op::Request::{RequestPut, RequestRange};
 use tonic::{Code, Status};
 
 use crate::support::cluster::Builder;

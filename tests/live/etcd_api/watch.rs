@@ -3,8 +3,8 @@
 use crate::support::etcd_client::watch_stream::{key, prefix};
 use crate::support::etcd_client::{Client, addresses, cluster, put, runtime};
 use crate::support::{Kind, TestCluster, block_on};
-use kvraft::grpc::pb::etcdserverpb as pb;
-use kvraft::grpc::pb::etcdserverpb::watch_request::RequestUnion;
+use kvraft_schema::pb::etcdserverpb as pb;
+use kvraft_schema::pb::etcdserverpb::watch_request::RequestUnion;
 use tonic::Code;
 
 /// A delete without an end is the only one that may overlap a put of its transaction.

@@ -3,8 +3,8 @@
 use std::cell::Cell;
 
 use futures::StreamExt;
-use kvraft::grpc::pb::etcdserverpb as pb;
-use kvraft::grpc::pb::etcdserverpb::alarm_request::AlarmAction;
+use kvraft_schema::pb::etcdserverpb as pb;
+use kvraft_schema::pb::etcdserverpb::alarm_request::AlarmAction;
 use tonic::{Status, Streaming};
 
 use crate::support::etcd_client::{self, addresses, get, put, runtime};

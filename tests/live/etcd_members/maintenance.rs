@@ -1,12 +1,12 @@
 //! Alarms, hashes, snapshots, leadership transfer, and the other services on the gRPC port.
 
 use bytes::Bytes;
-use kvraft::grpc::pb::etcdserverpb as pb;
-use kvraft::grpc::pb::etcdserverpb::alarm_request::AlarmAction;
-use kvraft::grpc::pb::grpc::health::v1 as health;
-use kvraft::grpc::pb::grpc::reflection::v1 as reflection;
-use kvraft::grpc::pb::grpc::reflection::v1::server_reflection_request::MessageRequest;
-use kvraft::grpc::pb::grpc::reflection::v1::server_reflection_response::MessageResponse;
+use kvraft_schema::pb::etcdserverpb as pb;
+use kvraft_schema::pb::etcdserverpb::alarm_request::AlarmAction;
+use kvraft_schema::pb::grpc::health::v1 as health;
+use kvraft_schema::pb::grpc::reflection::v1 as reflection;
+use kvraft_schema::pb::grpc::reflection::v1::server_reflection_request::MessageRequest;
+use kvraft_schema::pb::grpc::reflection::v1::server_reflection_response::MessageResponse;
 use tonic::Code;
 
 use crate::etcd_members::client::{Client, clients, leader_index, start_with_clients};

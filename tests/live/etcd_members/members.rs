@@ -3,7 +3,7 @@
 use std::process::Command;
 use std::time::Duration;
 
-use kvraft::grpc::pb::etcdserverpb as pb;
+use kvraft_schema::pb::etcdserverpb as pb;
 use tonic::Code;
 
 use crate::etcd_members::client::{Client, leader_index, start_with_clients};

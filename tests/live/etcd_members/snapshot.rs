@@ -1,6 +1,6 @@
 //! Restoring a kvraft snapshot with etcd's own programs.
 
-use kvraft::grpc::pb::etcdserverpb as pb;
+use kvraft_schema::pb::etcdserverpb as pb;
 use serde_json::Value;
 
 use crate::etcd_members::client::{Client, start_with_clients};

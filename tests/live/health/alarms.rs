@@ -1,6 +1,6 @@
 //! Alarms and differing states, in every place that shows health.
 
-use kvraft::etcd_client::{Client, Options, pb};
+use kvraft_etcd_client::{Client, Options, pb};
 use serde_json::Value;
 
 use super::{assert_health, endpoints_option, has_problem, status};

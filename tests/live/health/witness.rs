@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
-use kvraft::etcd_client::{Client, Options, pb};
+use kvraft_etcd_client::{Client, Options, pb};
 
 use crate::support::block_on;
 

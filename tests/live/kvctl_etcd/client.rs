@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use kvraft::etcd_client::{Client, Error, Kind, LeaseLost, Options, pb};
-use kvraft::types::LeaseId;
+use kvraft_etcd_client::{Client, Error, Kind, LeaseLost, Options, pb};
+use kvraft_types::LeaseId;
 use tonic::Code;
 
 use super::proxy::Proxy;

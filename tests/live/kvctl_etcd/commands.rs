@@ -1,7 +1,7 @@
 //! kvctl's commands that use etcd's API.
 
-use kvraft::etcd_client::pb::alarm_request::AlarmAction;
-use kvraft::etcd_client::{Client, Options, pb};
+use kvraft_etcd_client::pb::alarm_request::AlarmAction;
+use kvraft_etcd_client::{Client, Options, pb};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 

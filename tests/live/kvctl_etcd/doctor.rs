@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::process::Command;
 
-use kvraft::etcd_client::{Client, Options, pb};
+use kvraft_etcd_client::{Client, Options, pb};
 use serde_json::Value;
 
 use crate::support::caller::Words;

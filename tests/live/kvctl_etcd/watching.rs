@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use kvraft::etcd_client::{
+use kvraft_etcd_client::{
     Client, Options, WatchError, WatchOptions, WatchResponse, Watcher, event_revision, is_delete,
     pb,
 };
-use kvraft::types::Revision;
+use kvraft_types::Revision;
 
 use super::proxy::Proxy;
 use crate::support::Kind::ExternalEtcd;

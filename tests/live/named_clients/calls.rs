@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
-use kvraft::grpc::pb::etcdserverpb as pb;
 use kvraft::testing::{ClientFaultKind, ClientFaultSpec, TransientError};
+use kvraft_schema::pb::etcdserverpb as pb;
 use tonic::{Code, Request};
 
 use super::{last_fault, unanswered, with_app};

@@ -2,7 +2,7 @@
 
 use std::net::TcpListener;
 
-use kvraft::grpc::pb::etcdserverpb as pb;
+use kvraft_schema::pb::etcdserverpb as pb;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 

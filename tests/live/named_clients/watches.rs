@@ -1,6 +1,6 @@
 //! Faults of watches.
 
-use kvraft::grpc::pb::etcdserverpb as pb;
+use kvraft_schema::pb::etcdserverpb as pb;
 use pb::watch_request::RequestUnion;
 use tonic::Code;
 

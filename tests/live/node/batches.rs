@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use kvraft::client::{Client, Options};
-use kvraft::kv::Query;
-use kvraft::replica::{Consistency, RefusalReason, Request, Response};
-use kvraft::rpc::client_messages::{MAX_REQUEST_BYTES, read_response, write_request};
-use kvraft::schema::client_capnp::{batch, client, progress};
+use kvraft_client::{Client, Options};
+use kvraft_kv::Query;
+use kvraft_protocol::{Consistency, RefusalReason, Request, Response};
+use kvraft_rpc::client_messages::{MAX_REQUEST_BYTES, read_response, write_request};
+use kvraft_schema::client_capnp::{batch, client, progress};
 
 use super::support::{client_of, put, socket, start, start_unsupervised, with_deadline};
 use crate::support::wait::{TIMEOUT, eventually};

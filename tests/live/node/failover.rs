@@ -1,7 +1,7 @@
 //! Failover that waits for no timeout and no poll.
 
-use kvraft::client::{Client, Options};
-use kvraft::types::NodeId;
+use kvraft_client::{Client, Options};
+use kvraft_types::NodeId;
 use nix::sys::signal::Signal;
 
 use super::support::{

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use kvraft::replica::Response;
+use kvraft_protocol::Response;
 use nix::sys::signal::Signal;
 
 use super::support::{
@@ -178,8 +178,8 @@ fn sigterm_answers_requests_in_flight_and_removes_the_sockets() {
                 response,
                 Response::Written(_)
                     | Response::Refused {
-                        why: kvraft::replica::RefusalReason::Stopping
-                            | kvraft::replica::RefusalReason::NoLeader { .. },
+                        why: kvraft_protocol::RefusalReason::Stopping
+                            | kvraft_protocol::RefusalReason::NoLeader { .. },
                         ..
                     }
             );
@@ -201,10 +201,10 @@ fn shutdown_over_the_control_socket_is_graceful() {
     let mut nodes = start_unsupervised(&home, 1);
     with_deadline(async {
         agreed_leader(&home, &[1]).await;
-        let stream = kvraft::rpc::connect(&socket(&home, 1, "control")).await.unwrap();
-        let (client, _connection) = kvraft::rpc::Connection::open::<
-            kvraft::schema::control_capnp::node::Client,
-        >(stream, kvraft::rpc::Limits::default());
+        let stream = kvraft_rpc::connect(&socket(&home, 1, "control")).await.unwrap();
+        let (client, _connection) = kvraft_rpc::Connection::open::<
+            kvraft_schema::control_capnp::node::Client,
+        >(stream, kvraft_rpc::Limits::default());
         client.shutdown_request().send().promise.await.unwrap();
         assert_eq!(nodes.remove(&1).unwrap().wait_for_exit().code, 0);
         assert!(log(&home, 1).contains("stopping: requested by an operator"));

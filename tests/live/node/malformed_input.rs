@@ -1,8 +1,9 @@
 //! A node must keep serving, whatever data its sockets receive.
 
-use kvraft::rpc::{Connection, connect, peer_messages};
-use kvraft::schema::peer_capnp;
-use kvraft::types::{ClusterId, NodeId, Random};
+use kvraft_consensus::raft::Raft;
+use kvraft_rpc::{Connection, connect};
+use kvraft_schema::peer_capnp;
+use kvraft_types::{ClusterId, NodeId, Random};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::support::{client_of, config, log, socket, with_deadline};
@@ -44,7 +45,7 @@ fn batches_that_are_not_for_this_node_are_refused_and_say_why() {
     with_deadline(async {
         let stream = connect(&socket(&cluster, 1, "peer")).await.unwrap();
         let (client, _connection) =
-            Connection::open::<peer_capnp::peer::Client>(stream, kvraft::rpc::Limits::default());
+            Connection::open::<peer_capnp::peer::Client>(stream, kvraft_rpc::Limits::default());
         let own = config(&cluster, 1).cluster;
         let cases = [
             ((ClusterId(78), NodeId(2), NodeId(1)), "belongs to cluster 78"),
@@ -54,12 +55,16 @@ fn batches_that_are_not_for_this_node_are_refused_and_say_why() {
         ];
         for (route, words) in cases {
             let mut call = client.deliver_request();
-            peer_messages::write_batch(route, [].iter(), call.get().init_batch());
+            kvraft_peer::write_batch::<Raft>(route, [].iter(), call.get().init_batch());
             let error = call.send().promise.await.err().expect("refused").to_string();
             assert!(error.contains(words), "{error}");
         }
         let mut call = client.deliver_request();
-        peer_messages::write_batch((own, NodeId(2), NodeId(1)), [].iter(), call.get().init_batch());
+        kvraft_peer::write_batch::<Raft>(
+            (own, NodeId(2), NodeId(1)),
+            [].iter(),
+            call.get().init_batch(),
+        );
         call.send().promise.await.unwrap();
     });
 }

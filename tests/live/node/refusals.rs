@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use kvraft::replica::{RefusalReason, Request, Response};
 use kvraft_node::StartRecord;
+use kvraft_protocol::{RefusalReason, Request, Response};
 
 use super::support::{client_of, config, initialise, put, start, with_deadline};
 use crate::support::{Home, TestCluster};
@@ -29,7 +29,7 @@ fn invalid_requests_are_refused_and_the_node_keeps_serving() {
     let cluster = TestCluster::local(1);
     with_deadline(async {
         let client = client_of(&cluster, 1).await;
-        let large = kvraft::rpc::client_messages::MAX_REQUEST_BYTES + 1;
+        let large = kvraft_rpc::client_messages::MAX_REQUEST_BYTES + 1;
         for command in [Bytes::new(), Bytes::from(vec![0xff; 100]), Bytes::from(vec![0; large])] {
             let request = Request::Write { command };
             let response = client.execute(&request, Duration::from_secs(5)).await.unwrap();

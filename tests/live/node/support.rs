@@ -6,15 +6,14 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kvraft::config::{Address, Member, Members, NodeConfig};
-use kvraft::control::NodeStatus;
-use kvraft::kv;
-use kvraft::replica::{Consistency, Request, Response};
-use kvraft::rpc::client_messages::{Hello, read_response, write_request};
-use kvraft::rpc::{Connection, Limits, connect};
-use kvraft::schema::{client_capnp, control_capnp};
-use kvraft::types::NodeId;
+use kvraft_config::{Address, Member, Members, NodeConfig};
+use kvraft_control::NodeStatus;
 use kvraft_process::port_reservation::choose_port;
+use kvraft_protocol::{Consistency, Request, Response};
+use kvraft_rpc::client_messages::{Hello, read_response, write_request};
+use kvraft_rpc::{Connection, Limits, connect};
+use kvraft_schema::{client_capnp, control_capnp};
+use kvraft_types::NodeId;
 
 use crate::support::programs::KVNODE;
 use crate::support::wait::{TIMEOUT, eventually};
@@ -159,7 +158,7 @@ impl Client {
     /// Retries a put until it is acknowledged.
     pub async fn put_with_retries(&self, key: &str, value: &str) {
         eventually("acknowledge a write", async || match self.put(key, value).await {
-            Response::Written(outcome) => Some(kv::Outcome::decode(&outcome).unwrap()),
+            Response::Written(outcome) => Some(kvraft_kv::Outcome::decode(&outcome).unwrap()),
             _ => None,
         })
         .await;
@@ -168,10 +167,11 @@ impl Client {
     /// Reads a value linearizably.
     pub async fn get(&self, key: &str) -> Option<String> {
         eventually("answer a read", async || {
-            let query = kv::Query::Get { key: Bytes::copy_from_slice(key.as_bytes()) }.encode();
+            let query =
+                kvraft_kv::Query::Get { key: Bytes::copy_from_slice(key.as_bytes()) }.encode();
             let request = Request::Read { query, consistency: Consistency::Linearizable };
             match self.execute(&request, Duration::from_secs(5)).await.unwrap() {
-                Response::Answer(answer) => Some(kv::Answer::decode(&answer).unwrap()),
+                Response::Answer(answer) => Some(kvraft_kv::Answer::decode(&answer).unwrap()),
                 _ => None,
             }
         })
@@ -184,9 +184,9 @@ impl Client {
 
 /// Returns a write without a session.
 pub fn put(key: &str, value: &str) -> Request {
-    let operation = kv::Operation::Put {
+    let operation = kvraft_kv::Operation::Put {
         key: Bytes::copy_from_slice(key.as_bytes()),
         value: Bytes::copy_from_slice(value.as_bytes()),
     };
-    Request::Write { command: kv::Command { session: None, operation }.encode() }
+    Request::Write { command: kvraft_kv::Command { session: None, operation }.encode() }
 }

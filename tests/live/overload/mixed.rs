@@ -5,7 +5,7 @@ use std::cell::Cell;
 
 use futures::FutureExt;
 use futures::future::{LocalBoxFuture, join_all};
-use kvraft::types::Random;
+use kvraft_types::Random;
 
 use super::*;
 use crate::support::etcd_client::watch_stream::prefix;

@@ -1,7 +1,7 @@
 //! A node at one of its limits still does what leads away from that limit.
 
 use futures::future::join_all;
-use kvraft::grpc::pb::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
+use kvraft_schema::pb::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
 
 use super::*;
 use crate::support::etcd_client::watch_stream::{WatchStream, key, prefix};

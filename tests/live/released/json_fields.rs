@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use crate::released::{RELEASES, fixture, fixture_path};
+use crate::released::{LATEST_RELEASE, fixture, fixture_path};
 use crate::support::TestCluster;
 use crate::support::wait::wait_until;
 
@@ -74,10 +74,9 @@ fn every_released_field_is_still_printed() {
         let text = serde_json::to_string_pretty(&found).unwrap();
         return std::fs::write(fixture_path(&release, "json_fields.json"), text + "\n").unwrap();
     }
-    let fields_of = |release| -> BTreeMap<String, BTreeSet<String>> {
-        serde_json::from_str(&fixture(release, "json_fields.json")).unwrap()
-    };
-    for (line, fields) in RELEASES.into_iter().flat_map(fields_of) {
+    let released: BTreeMap<String, BTreeSet<String>> =
+        serde_json::from_str(&fixture(LATEST_RELEASE, "json_fields.json")).unwrap();
+    for (line, fields) in released {
         let gone: Vec<_> = fields.difference(&found[&line]).collect();
         assert!(gone.is_empty(), "`kvctl {line} -o json` no longer prints {gone:?}");
     }

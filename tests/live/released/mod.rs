@@ -1,29 +1,17 @@
-//! Backward compatibility: the interfaces and stored data of a release must work in all later
-//! versions. `tests/released/README.md` describes the fixtures, and how to add those of the next
-//! release.
+//! Backward compatibility: the interfaces of the latest release and the stored data of every
+//! release must work. `tests/released/README.md` describes the fixtures, and how to add a release.
 
 mod command_line;
-mod converted;
-mod fixed_to_raft;
 mod json_fields;
-mod restored_items;
 mod schemas;
 mod stored_data;
 
-/// Programs written against the library of 030d7f8. Only their `main` functions became tests: what
-/// they import and call must stay as it is.
-#[allow(deprecated)]
-#[path = "../../released/library"]
-mod library {
-    mod a_cluster_survives_its_leader;
-    mod etcd_client;
-    mod native_client;
-    mod three_cores;
-    mod tiny_history;
-}
+/// The release whose interfaces are recorded.
+const LATEST_RELEASE: &str = "794f372";
 
+/// The releases whose stored data must open.
 const RELEASES: [&str; 8] =
-    ["030d7f8", "808c060", "5bed07a", "504835f", "271d8ce", "dcd5daf", "73e5af1", "794f372"];
+    ["030d7f8", "808c060", "5bed07a", "504835f", "271d8ce", "dcd5daf", "73e5af1", LATEST_RELEASE];
 
 /// Reads a fixture of a release.
 fn fixture(release: &str, name: &str) -> String {

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::released::{RELEASES, fixture};
+use crate::released::{LATEST_RELEASE, fixture};
 
 /// Fields and methods, by their enclosing type and their number.
 type Fields = BTreeMap<(String, String), String>;
@@ -14,8 +14,8 @@ fn no_released_field_changes_its_number_or_type() {
     for name in ["client", "control", "kv", "log", "peer"] {
         let path = format!("{}/schema/{name}.capnp", env!("CARGO_MANIFEST_DIR"));
         let present = fields(&std::fs::read_to_string(path).unwrap());
-        let fields_of = |release| fields(&fixture(release, &format!("schema/{name}.capnp")));
-        for ((scope, number), released) in RELEASES.into_iter().flat_map(fields_of) {
+        let recorded = fields(&fixture(LATEST_RELEASE, &format!("schema/{name}.capnp")));
+        for ((scope, number), released) in recorded {
             let location = format!("{name}.capnp, {scope} {number}");
             let now = present.get(&(scope, number)).unwrap_or_else(|| panic!("{location} is gone"));
             // A method may gain parameters and results.

@@ -101,8 +101,8 @@ fn files_are_read_as_windows_saves_them() {
         .map(|name| tls_file(&cluster, "root").join(name));
     let originals = files.clone().map(|path| fs::read_to_string(path).unwrap());
     let load = || {
-        let files = kvraft::tls::TlsFiles::in_directory(&tls_file(&cluster, "root"));
-        assert_eq!(kvraft::tls::Credentials::load(files).unwrap().verify(), Ok(()));
+        let files = kvraft_net::tls::TlsFiles::in_directory(&tls_file(&cluster, "root"));
+        assert_eq!(kvraft_net::tls::Credentials::load(files).unwrap().verify(), Ok(()));
     };
     let forms: [fn(&str) -> Vec<u8>; 4] = [
         |text| format!("\u{feff}{}", text.replace('\n', "\r\n")).into(),

@@ -43,7 +43,7 @@ pub fn openssl(cluster: &TestCluster, line: &str) {
 }
 
 pub fn serial_of(path: &Path) -> String {
-    kvraft::tls::read_certificates(path).unwrap().swap_remove(0).1.serial
+    kvraft_net::tls::read_certificates(path).unwrap().swap_remove(0).1.serial
 }
 
 /// Returns the serial number that a port presents.

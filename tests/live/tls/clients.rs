@@ -90,7 +90,7 @@ fn large_values_pass_through_the_library_in_both_directions() {
     let keys = ["a", "b", "c", "d", "e", "f", "g", "h"];
     let puts = keys.map(|key| client.put(key, value.clone()));
     cluster.block_on(futures::future::try_join_all(puts)).unwrap();
-    let gets = keys.map(|key| client.get(key, kvraft::client::Consistency::Linearizable));
+    let gets = keys.map(|key| client.get(key, kvraft_client::Consistency::Linearizable));
     for read in cluster.block_on(futures::future::try_join_all(gets)).unwrap() {
         assert!(read.item.unwrap().value == value);
     }

@@ -24,7 +24,8 @@
 //!     (`src/store/config/layout/private.rs`).
 //! 18. A follower lost the caller when it relayed a request (`relay-loses-caller`).
 
-use kvraft::grpc::pb::etcdserverpb::{self as pb, request_op::Request};
+use kvraft_schema::pb::etcdserverpb as pb;
+use kvraft_schema::pb::etcdserverpb::request_op::Request;
 use tonic::Code;
 
 use super::logins::{DENIED, INVALID_TOKEN, NO_USER, change_password, get_with, log_in, over_grpc};

@@ -1,7 +1,7 @@
 //! Limits of each user, and the memory that requests take.
 
-use kvraft::grpc::pb::etcdserverpb::WatchCancelRequest;
-use kvraft::grpc::pb::etcdserverpb::watch_request::RequestUnion;
+use kvraft_schema::pb::etcdserverpb::WatchCancelRequest;
+use kvraft_schema::pb::etcdserverpb::watch_request::RequestUnion;
 use tonic::Code;
 
 use super::logins::{log_in, over_grpc};

@@ -4,7 +4,7 @@ use std::io::Read;
 use std::net::{TcpListener, TcpStream};
 use std::thread;
 
-use kvraft::{KeyValueClient, client};
+use kvraft_protocol::KeyValueClient;
 use nix::unistd::{Uid, geteuid, setfsuid};
 use tonic::Code;
 
@@ -48,7 +48,7 @@ fn native_put(addresses: &[String]) -> Result<(), String> {
     block_on(async {
         let endpoints = addresses.iter().map(|address| format!("tcp:{address}").parse().unwrap());
         let endpoints = Vec::from_iter(endpoints);
-        let client = client::Client::connect(&endpoints, Default::default()).await;
+        let client = kvraft_client::Client::connect(&endpoints, Default::default()).await;
         let client = client.map_err(|error| error.to_string())?;
         client.put_value("intruder", "1").await.map(drop).map_err(|error| error.to_string())
     })

@@ -1,11 +1,11 @@
 //! Rights on nodes that lag, on open streams, and in the library's clients.
 
-use kvraft::client::{self, Address, Consistency};
-use kvraft::etcd_client::WatchOptions;
-use kvraft::kv::{Command, Operation};
-use kvraft::rpc::{self, Limits};
-use kvraft::schema::client_capnp;
+use kvraft_client::{Address, Consistency};
+use kvraft_etcd_client::WatchOptions;
 use kvraft_kv::auth::Caller;
+use kvraft_kv::{Command, Operation};
+use kvraft_rpc::Limits;
+use kvraft_schema::client_capnp;
 
 use super::logins::{DENIED, NO_USER, watch_as_alice};
 use crate::support::cluster::password;
@@ -106,14 +106,15 @@ fn a_native_client_cannot_name_its_own_caller() {
     let operation = Operation::Put { key: "k".into(), value: "forged".into() };
     let forged = Caller::System.wrap(&Command { session: None, operation }.encode());
     block_on(async {
-        let stream = rpc::connect(&address).await.unwrap();
+        let stream = kvraft_rpc::connect(&address).await.unwrap();
         let (node, _connection): (client_capnp::client::Client, _) =
-            rpc::Connection::open(stream, Limits::default());
+            kvraft_rpc::Connection::open(stream, Limits::default());
         let mut call = node.execute_request();
         call.get().init_request().set_write(&forged);
         let answer = call.send().promise.await.unwrap();
-        let response =
-            rpc::client_messages::read_response(answer.get().unwrap().get_response().unwrap());
+        let response = kvraft_rpc::client_messages::read_response(
+            answer.get().unwrap().get_response().unwrap(),
+        );
         assert!(
             format!("{response:?}").contains("only a node may name the caller"),
             "{response:?}"
@@ -128,14 +129,15 @@ fn clients_log_in_again_and_never_fall_back_to_their_certificate() {
     cluster.ok("auth disable");
     let native = format!("tcp:{}", cluster.address(1, "client"));
     let grpc = cluster.address(1, "grpc");
-    let files = kvraft::tls::TlsFiles::in_directory(&cluster.path().join("default/tls/root"));
+    let files = kvraft_net::tls::TlsFiles::in_directory(&cluster.path().join("default/tls/root"));
     block_on(async {
-        let tls = kvraft::tls::Credentials::load(files).unwrap();
-        let login = || Some(kvraft::Login::new("alice", password("alice")));
-        let etcd = kvraft::etcd_client::Client::with_tls([grpc], Default::default(), Some(&tls));
+        let tls = kvraft_net::tls::Credentials::load(files).unwrap();
+        let login = || Some(kvraft_net::login::Login::new("alice", password("alice")));
+        let etcd = kvraft_etcd_client::Client::with_tls([grpc], Default::default(), Some(&tls));
         let etcd = etcd.unwrap().with_login(login());
         let native = [native.parse().unwrap()];
-        let native = client::Client::connect_with_tls(&native, Default::default(), Some(tls));
+        let native =
+            kvraft_client::Client::connect_with_tls(&native, Default::default(), Some(tls));
         let native = native.await.unwrap();
         native.set_login(login());
         native.put("secret", "v").await.unwrap();

@@ -1,8 +1,8 @@
 //! Makes the replicas of a real etcd differ.
 
-use kvraft::grpc::pb::etcdserverpb as pb;
-use kvraft::grpc::pb::etcdserverpb::request_op::Request::{RequestPut, RequestRange};
 use kvraft_etcd_client::{Client, Options};
+use kvraft_schema::pb::etcdserverpb as pb;
+use kvraft_schema::pb::etcdserverpb::request_op::Request::{RequestPut, RequestRange};
 
 use super::put;
 use crate::support::block_on;

@@ -2,9 +2,8 @@
 
 use bytes::Bytes;
 use futures::channel::mpsc::{UnboundedSender, unbounded};
-use kvraft::grpc::pb::etcdserverpb as pb;
-use kvraft::grpc::pb::etcdserverpb::watch_request::RequestUnion;
-use kvraft::grpc::pb::mvccpb;
+use kvraft_schema::pb::etcdserverpb::watch_request::RequestUnion;
+use kvraft_schema::pb::{etcdserverpb as pb, mvccpb};
 use tonic::metadata::MetadataValue;
 use tonic::{Request, Status, Streaming};
 

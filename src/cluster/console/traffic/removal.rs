@@ -15,7 +15,7 @@ use std::time::Duration;
 use futures::future::join_all;
 
 use super::{PREFIX, PageTraffic};
-use crate::{LOG_TARGET, node_client};
+use crate::node_client;
 use kvraft_kv::{DeleteRangeRequest, Operation, RequestOp, Transaction, prefix_end};
 use kvraft_types::NodeId;
 
@@ -37,7 +37,7 @@ pub(super) async fn remove_keys(page: Rc<PageTraffic>) {
         }
     };
     if tokio::time::timeout(TIMEOUT, retry).await.is_err() {
-        tracing::warn!(target: LOG_TARGET, "the console may have left keys under `{PREFIX}`");
+        tracing::warn!("the console may have left keys under `{PREFIX}`");
         traffic.activity.send_modify(|it| it.has_leftovers = false);
     }
 }

@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use tokio::time::Instant as TokioInstant;
 
-use super::{LOG_TARGET, Membership};
+use super::Membership;
 use crate::admin_client::GoalError;
 use crate::events::{ClusterEvent, Removal};
 use crate::launch::removal;
@@ -61,7 +61,7 @@ impl Membership {
         self.set_membership_intent(id, MembershipIntent::Leaving).await;
         self.cluster.record_event(Some(id), ClusterEvent::MemberRemoved(Removal::ByEtcdClient));
         if let Err(unmet) = self.retire(id).await {
-            tracing::warn!(target: LOG_TARGET, node = %id, ?unmet, "cannot stop a removed node");
+            tracing::warn!(node = %id, ?unmet, "cannot stop a removed node");
         }
     }
 
@@ -78,7 +78,7 @@ impl Membership {
         // Commands that search the directory for the cluster's nodes must not find this one.
         let retired = node_directory.path().join("retired.toml");
         if let Err(error) = ignore_not_found(fs::rename(node_directory.node_toml(), &retired)) {
-            tracing::warn!(target: LOG_TARGET, %error, "cannot write {}", retired.display());
+            tracing::warn!(%error, "cannot write {}", retired.display());
         }
         self.nodes.table.borrow_mut().remove(&id);
         let retired = Some(Retirement { since_millis: unix_millis(), purged: false });

@@ -20,8 +20,6 @@ use kvraft_control::{MemberAddress, MembershipIntent, State};
 use kvraft_text::unix_millis;
 use kvraft_types::NodeId;
 
-const LOG_TARGET: &str = "kvraft::supervisor::remote";
-
 pub const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Stands for an address that is not known.
@@ -183,7 +181,7 @@ impl RemotePoller {
             && access.hosts.insert(tcp, host.clone()).as_ref() != Some(host)
             && let Err(error) = access.write(&self.cluster.directory)
         {
-            tracing::warn!(target: LOG_TARGET, %error, "cannot record the address of {host}");
+            tracing::warn!(%error, "cannot record the address of {host}");
         }
     }
 

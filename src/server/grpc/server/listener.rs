@@ -13,7 +13,7 @@ use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
-use super::{Accepted, LOG_TARGET, Server};
+use super::{Accepted, Server};
 use kvraft_net::connection_limit::Connection;
 use kvraft_net::tls::{AcceptError, until_rejected};
 
@@ -56,7 +56,7 @@ impl Server {
                     // The client takes this for an error and waits before it retries.
                     None => {
                         drop(socket);
-                        tracing::warn!(target: LOG_TARGET,
+                        tracing::warn!(
                             "closed a client's connection: all {} allowed connections are in use; \
                              raise `max_connections` in cluster.toml or the node's memory to allow \
                              more",
@@ -67,7 +67,7 @@ impl Server {
                 Err(error) => {
                     // Usually the process has run out of file descriptors, so an idle connection
                     // must end.
-                    tracing::warn!(target: LOG_TARGET, %error, "cannot accept a gRPC connection");
+                    tracing::warn!(%error, "cannot accept a gRPC connection");
                     connections.set_limit(connections.len());
                     connections.make_room();
                     tokio::time::sleep(Duration::from_millis(100)).await;
@@ -90,7 +90,7 @@ impl Server {
             accepted = self.acceptor.accept(stream) => match accepted {
                 Ok(stream) => stream,
                 Err(AcceptError::Refused(why)) => {
-                    return tracing::warn!(target: LOG_TARGET, "{why}");
+                    return tracing::warn!("{why}");
                 }
                 Err(AcceptError::Silent) => return,
             },
@@ -99,7 +99,7 @@ impl Server {
         tokio::select! {
             biased;
             why = until_rejected(stream.remote()) => {
-                tracing::warn!(target: LOG_TARGET, "closed a connection: {why}");
+                tracing::warn!("closed a connection: {why}");
             }
             () = self.serve_stream(stream, connection) => {}
         }

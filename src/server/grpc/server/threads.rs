@@ -8,7 +8,7 @@ use std::rc::Rc;
 
 use tokio::net::TcpStream;
 
-use super::{LOG_TARGET, NativeServer, Server};
+use super::{NativeServer, Server};
 use crate::backend::Backends;
 use crate::gateway::RenderMetrics;
 use crate::query_offload::QueryOffloader;
@@ -70,7 +70,7 @@ impl Server {
     pub async fn serve_accepted(self: Rc<Self>, Accepted { socket, connection }: Accepted) {
         match socket.into_std().and_then(TcpStream::from_std) {
             Ok(stream) => self.handle_connection(stream, Rc::new(connection)).await,
-            Err(error) => tracing::warn!(target: LOG_TARGET, %error, "cannot serve a connection"),
+            Err(error) => tracing::warn!(%error, "cannot serve a connection"),
         }
     }
 }

@@ -36,12 +36,3 @@ impl LocalReplica for NodeReplica {
         self.state.look(look);
     }
 }
-
-/// State that never changes, for a server that cannot see the replica's.
-pub struct FixedState(pub StateMachine);
-
-impl Source for FixedState {
-    fn look(&self, look: &mut dyn FnMut(&StateMachine)) {
-        look(&self.0);
-    }
-}

@@ -8,8 +8,6 @@ use kvraft_evidence::{EvidenceFile, evidence_file};
 use kvraft_simplex::Simplex;
 use kvraft_types::NodeId;
 
-const LOG_TARGET: &str = "kvraft::node::evidence";
-
 /// Writes one file for each liar, once after each start of the node.
 pub struct EvidenceWriter {
     directory: PathBuf,
@@ -24,13 +22,13 @@ impl EvidenceWriter {
 
     pub fn write_new(&mut self, core: &Simplex) {
         for evidence in core.evidence().filter(|it| self.written.insert(it.culprit())) {
-            tracing::warn!(target: LOG_TARGET, "a node has lied: {evidence}");
+            tracing::warn!("a node has lied: {evidence}");
             let path = evidence_file(&self.directory, evidence.culprit());
             let file = EvidenceFile::new(self.keys.clone(), evidence);
             // The sync must not delay the node's votes.
             tokio::task::spawn_blocking(move || {
                 if let Err(error) = file.write(&path) {
-                    tracing::error!(target: LOG_TARGET, "cannot write {}: {error}", path.display());
+                    tracing::error!("cannot write {}: {error}", path.display());
                 }
             });
         }

@@ -17,7 +17,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::{FileWatch, LOG_TARGET, fingerprint, report_added_files, report_set_aside};
+use super::{FileWatch, fingerprint, report_added_files, report_set_aside};
 use kvraft_consensus::Consensus;
 use kvraft_replica::log_rewrite;
 use kvraft_storage::file_disk::rescue::Replacement;
@@ -154,13 +154,13 @@ impl<C: Consensus> FileWatch<C> {
         let Some(replacement) = replacement else { return Ok(0) };
         // In another directory, a missing log is expected.
         for disturbance in found.iter().filter(|_| directory == self.directory) {
-            tracing::warn!(target: LOG_TARGET, "{disturbance}");
+            tracing::warn!("{disturbance}");
         }
         let written = self.write_log(&replacement, memory);
         if written.is_ok() {
             report_set_aside(&replacement.finish()?);
         } else if let Err(error) = replacement.abandon() {
-            tracing::error!(target: LOG_TARGET,
+            tracing::error!(
                 "cannot mark the log as incomplete: {error}; do not start this node with it"
             );
         }

@@ -5,8 +5,6 @@
 
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
-const LOG_TARGET: &str = "kvraft::node::grpc_backend::descriptors";
-
 /// Number of descriptors reserved for other purposes, but at most a quarter of all: clients of the
 /// native API, peers, operators, readers of the metrics, the log and the snapshots.
 const RESERVED_DESCRIPTORS: u64 = 1536;
@@ -21,7 +19,7 @@ pub fn max_connections(configured: Option<u32>) -> usize {
     let room = raise_open_file_limit().map_or(DEFAULT_MAX_CONNECTIONS, room);
     let wanted = configured.map_or(DEFAULT_MAX_CONNECTIONS, u64::from);
     if configured.is_some() && wanted > room {
-        tracing::warn!(target: LOG_TARGET,
+        tracing::warn!(
             "`max_connections` is {wanted}, but there are file descriptors for only {room} \
              connections: raise the hard limit on open files (`ulimit -Hn`)"
         );
@@ -35,10 +33,7 @@ fn raise_open_file_limit() -> Option<u64> {
     match setrlimit(Resource::RLIMIT_NOFILE, hard, hard) {
         Ok(()) => Some(hard),
         Err(error) => {
-            tracing::warn!(
-                target: LOG_TARGET, %error,
-                "cannot raise the limit on open files from {soft} to {hard}"
-            );
+            tracing::warn!(%error, "cannot raise the limit on open files from {soft} to {hard}");
             Some(soft)
         }
     }

@@ -9,7 +9,7 @@
 
 use std::time::Duration;
 
-use super::{LOG_TARGET, Peers};
+use super::Peers;
 use kvraft_kv::version::LARGE_REQUESTS_VERSION;
 use kvraft_peer::WireFormat;
 use kvraft_replica::PeerMessage;
@@ -73,7 +73,7 @@ impl<C: WireFormat> Peers<C> {
         let is_too_old = peer.release.ask(now, sent);
         if is_too_old {
             tracing::warn!(
-                target: LOG_TARGET, peer = %from,
+                peer = %from,
                 "node {from} seems to run a release before 0.1.5, which cannot be upgraded node by \
                  node: stop the whole cluster, replace the programs of all nodes, and start it \
                  again. The data is safe"

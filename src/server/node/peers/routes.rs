@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use super::{LOG_TARGET, Peer, Peers};
+use super::{Peer, Peers};
 use crate::sender::{PeerLink, PeerSender};
 use kvraft_chaos::link::{Link, Policy, set_faults};
 use kvraft_config::PeerUrls;
@@ -93,10 +93,7 @@ impl<C: WireFormat> Peers<C> {
             let is_removed = (self.is_removed.0)(to);
             let urls = self.addresses.route(to, self.given_address(to), is_removed)?;
             if !self.peers.contains_key(&to) {
-                tracing::info!(
-                    target: LOG_TARGET, peer = %to,
-                    "peer is not in the configuration; using {urls}"
-                );
+                tracing::info!(peer = %to, "peer is not in the configuration; using {urls}");
             }
             self.connect(to, urls).ends_at = Some(now + REMOVAL_GRACE);
         }
@@ -143,20 +140,14 @@ impl<C: WireFormat> Peers<C> {
         if let Some(policies) = self.policies.get(&to)
             && let Err(error) = set_faults(&mut faults, policies, Instant::default())
         {
-            tracing::error!(
-                target: LOG_TARGET, peer = %to,
-                "cannot apply an invalid fault: {error}"
-            );
+            tracing::error!(peer = %to, "cannot apply an invalid fault: {error}");
         }
         let mut delay_link = None;
         if !self.delay.is_zero() {
             let link = delay_link.insert(Link::new(Random::from_seed(self.random.bits())));
             let policy = Policy { delay: self.delay, ..Policy::default() };
             if let Err(error) = link.set_policy(policy, Instant::default()) {
-                tracing::error!(
-                    target: LOG_TARGET, peer = %to,
-                    "cannot enable slow motion: {error}"
-                );
+                tracing::error!(peer = %to, "cannot enable slow motion: {error}");
             }
         }
         let (resends, overtaking, release) = Default::default();
@@ -193,10 +184,10 @@ fn addresses_in(configuration: &Configuration) -> BTreeMap<NodeId, PeerUrls> {
         match configuration.addresses.get(&id).map(|it| split_key(it).1.parse()) {
             Some(Ok(urls)) => _ = addresses.insert(id, urls),
             Some(Err(error)) => {
-                tracing::error!(target: LOG_TARGET, peer = %id, "invalid configuration: {error}")
+                tracing::error!(peer = %id, "invalid configuration: {error}")
             }
             None => {
-                tracing::error!(target: LOG_TARGET, peer = %id, "the configuration has no address")
+                tracing::error!(peer = %id, "the configuration has no address")
             }
         }
     }

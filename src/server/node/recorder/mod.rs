@@ -40,8 +40,6 @@ use kvraft_replica as replica;
 use kvraft_types::{ClusterId, Instant, NodeId};
 use write_queue::WriteQueue;
 
-const LOG_TARGET: &str = "kvraft::node::recorder";
-
 /// Maximum size of the steps in one file, in bytes.
 pub const FILE_BYTES: usize = 16 << 20;
 
@@ -248,10 +246,7 @@ fn begin_spool(directory: &Path, ring: &mut Ring) -> Option<Arc<Spool>> {
         Ok(spool) => Some(spool),
         Err(error) => {
             let _ = std::fs::remove_file(&path);
-            tracing::info!(
-                target: LOG_TARGET,
-                "a kill would lose the last steps of the recording: {error}"
-            );
+            tracing::info!("a kill would lose the last steps of the recording: {error}");
             None
         }
     }
@@ -259,10 +254,7 @@ fn begin_spool(directory: &Path, ring: &mut Ring) -> Option<Arc<Spool>> {
 
 fn recover_spool(killed: &Path, ring: &mut Ring) {
     if let Err(error) = ring.complete(killed) {
-        tracing::warn!(
-            target: LOG_TARGET,
-            "the recording lacks the last steps before the node was killed: {error}"
-        );
+        tracing::warn!("the recording lacks the last steps before the node was killed: {error}");
     }
 }
 

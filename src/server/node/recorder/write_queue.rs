@@ -7,8 +7,6 @@ use std::time::Duration;
 use kvraft_node_files::ring::Ring;
 use kvraft_node_files::spool::{Mark, Part, Spool};
 
-const LOG_TARGET: &str = "kvraft::node::recorder::waiting";
-
 /// Maximum number of waiting bytes. A whole file with its checkpoint fits.
 const MAX_QUEUED_BYTES: usize = 64 << 20;
 
@@ -166,15 +164,12 @@ pub fn write(waiting: &WriteQueue, mut ring: Ring, retry: Duration, spool: Optio
         match written {
             Ok(()) if failed => {
                 failed = false;
-                tracing::info!(
-                    target: LOG_TARGET,
-                    "recording resumed; the new file shows how many steps are missing"
-                );
+                tracing::info!("recording resumed; the new file shows how many steps are missing");
             }
             Ok(()) => {}
             Err(error) => {
                 if !failed {
-                    tracing::warn!(target: LOG_TARGET,
+                    tracing::warn!(
                         "recording paused: cannot write {}: {error}; retrying every {retry:?}",
                         ring.directory().display()
                     );

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use tokio::sync::Mutex;
 
-use super::LOG_TARGET;
 use super::host::Host;
 use crate::hosting::NodeHandle;
 use kvraft_hosts::admission::plan;
@@ -48,7 +47,7 @@ impl Admission {
             _ => return Err(format!("another process answers at {new}: is --host right?")),
         }
         let (id, changes) = plan(&(node.state)(), new)?;
-        tracing::info!(target: LOG_TARGET, "{new} has no data, and joins as node {id}");
+        tracing::info!("{new} has no data, and joins as node {id}");
         let request = AdminRequest::ChangeMembership { changes };
         match node.operators.submit(request, CHANGE_TIMEOUT).await {
             AdminResult::Done(_) => Ok(id),

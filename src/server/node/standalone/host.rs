@@ -7,7 +7,7 @@ use std::rc::Rc;
 
 use super::cluster_file::ClusterFile;
 use super::systemd::Systemd;
-use super::{HostError, HostOptions, LOG_TARGET, Security};
+use super::{HostError, HostOptions, Security};
 use crate::NodeError;
 use crate::hosting::KnownHosts;
 use kvraft_config::{
@@ -169,11 +169,11 @@ impl Host {
         match peer_list::read(&self.source) {
             Ok(peers) if peers == *self.known.listed.borrow() => {}
             Ok(peers) => {
-                tracing::info!(target: LOG_TARGET, "the peers are now {}", join(&peers));
+                tracing::info!("the peers are now {}", join(&peers));
                 self.known.found.borrow_mut().retain(|host, _| peers.contains(host));
                 self.known.listed.replace(peers);
             }
-            Err(why) => tracing::warn!(target: LOG_TARGET, "{why}; the earlier list stays in use"),
+            Err(why) => tracing::warn!("{why}; the earlier list stays in use"),
         }
         self.known.listed.borrow().clone()
     }
@@ -248,7 +248,7 @@ impl Host {
 
     /// Gives up the log for the reason `why`, so that the host joins `cluster` under a new id.
     pub fn leave_for(&self, cluster: ClusterId, why: &str) -> Result<(), HostError> {
-        tracing::warn!(target: LOG_TARGET, "this host joins as a new member: {why}");
+        tracing::warn!("this host joins as a new member: {why}");
         // Another generation may have given the same ids to other hosts.
         self.known.found.borrow_mut().clear();
         self.set_log_aside()?;
@@ -258,7 +258,7 @@ impl Host {
     fn set_log_aside(&self) -> Result<(), HostError> {
         if let Some(path) = self.data.set_log_aside()? {
             let path = path.display();
-            tracing::warn!(target: LOG_TARGET, "moved the old log to {path}");
+            tracing::warn!("moved the old log to {path}");
         }
         Ok(())
     }

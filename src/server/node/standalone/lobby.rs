@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
+use super::HostError;
 use super::host::{Host, Removal};
-use super::{HostError, LOG_TARGET};
 use crate::host_metrics::HostMetrics;
 use crate::node_parts::{AbortOnDrop, spawn};
 use crate::servers::{bind_native, bind_peers, serve_http};
@@ -140,7 +140,7 @@ impl Lobby {
                 let joined = joined.map_err(|why| format!("cannot join through {leader}: {why}"));
                 return Ok(joined.map(|node| {
                     let id = cluster.0;
-                    tracing::info!(target: LOG_TARGET, "joined cluster {id} as node {node}");
+                    tracing::info!("joined cluster {id} as node {node}");
                     let (host, founders) = (own.host.clone(), Vec::new());
                     (
                         Membership { cluster, node, host, founders },
@@ -150,7 +150,7 @@ impl Lobby {
             }
         };
         let node = NodeId(1 + founders.iter().take_while(|it| *it != own).count() as u64);
-        tracing::info!(target: LOG_TARGET, "founding cluster {} as node {node}", cluster.0);
+        tracing::info!("founding cluster {} as node {node}", cluster.0);
         let membership = Membership { cluster, node, host: own.host.clone(), founders };
         Ok(Ok((membership, Generation::default())))
     }
@@ -255,7 +255,7 @@ impl Lobby {
             format!("{removed}; it joins again at its next start if the other hosts list it");
         self.answers_clients = false;
         self.waiting.reason.replace(reason.clone());
-        tracing::warn!(target: LOG_TARGET, "waiting: {reason}");
+        tracing::warn!("waiting: {reason}");
         host.systemd.notify(&format!("waiting: {reason}"));
         while !host.data.is_in_maintenance() {
             match self.review(membership, &record).await? {
@@ -295,7 +295,7 @@ impl Lobby {
         self.open().await?;
         if is_new || self.logged.elapsed() >= REMINDER_INTERVAL {
             self.logged = Instant::now();
-            tracing::warn!(target: LOG_TARGET, "waiting: {reason}");
+            tracing::warn!("waiting: {reason}");
             self.host.systemd.notify(&format!("waiting: {reason}"));
         }
         sleep(RETRY_DELAY).await;

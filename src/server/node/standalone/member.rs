@@ -11,7 +11,6 @@ use futures::FutureExt;
 use futures::future::OptionFuture;
 use tokio::sync::watch;
 
-use super::LOG_TARGET;
 use super::admission::Admission;
 use super::host::{Host, Removal};
 use crate::hosting::{HostServices, Hosting, NodeHandle};
@@ -176,7 +175,7 @@ impl Running {
                     Ok(()) => format!("ready as node {node} of cluster {}", cluster.0),
                     Err(why) => format!("not ready: {why}"),
                 };
-                tracing::info!(target: LOG_TARGET, "{text}");
+                tracing::info!("{text}");
                 member.host.systemd.notify(&text);
             }
             // Not before: the volume might be one of another cluster.
@@ -184,7 +183,7 @@ impl Running {
                 && !std::mem::replace(&mut was_ready, true)
                 && let Err(error) = member.host.cluster_file.remember(cluster)
             {
-                tracing::error!(target: LOG_TARGET, "{error}");
+                tracing::error!("{error}");
             }
             if (self.node.state)().applied.learners.contains(&node) {
                 // The leader refuses until this node has caught up.
@@ -250,7 +249,7 @@ impl Running {
         }
         let foreign = foreign_members((&own.own, cluster), answers).count();
         if own.known.foreign.replace(foreign) < foreign {
-            tracing::warn!(target: LOG_TARGET, "the hosts disagree: {}", findings.join("; "));
+            tracing::warn!("the hosts disagree: {}", findings.join("; "));
         }
         findings.extend(silent(answers));
         (!findings.is_empty()).then(|| findings.join("; "))
@@ -283,7 +282,7 @@ impl discovery::Server for DiscoveryServer {
         match member.admission.admit((&member.host, node), &self.remote, &disk).await {
             Ok(node) => results.get().set_node(node.0),
             Err(why) => {
-                tracing::warn!(target: LOG_TARGET, "{} cannot join now: {why}", disk.host);
+                tracing::warn!("{} cannot join now: {why}", disk.host);
                 results.get().set_refused(why);
             }
         }

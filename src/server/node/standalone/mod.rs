@@ -37,8 +37,6 @@ pub use control_relay::relay_control_socket;
 pub use error::HostError;
 pub use options::{HostOptions, Security};
 
-const LOG_TARGET: &str = "kvraft::node::standalone";
-
 /// Runs the node until it is asked to stop or fails. Restricts the calling thread for good.
 pub fn run(options: HostOptions) -> Result<(), HostError> {
     let HostOptions { max_version, timeouts, .. } = options;
@@ -49,8 +47,7 @@ pub fn run(options: HostOptions) -> Result<(), HostError> {
 pub fn run_with(options: HostOptions, run_options: RunOptions) -> Result<(), HostError> {
     let host = Rc::new(Host::prepare(options)?);
     let context = install_log(host.config.log_format, NodeId(0), std::io::stderr);
-    tracing::info!(target: LOG_TARGET,
-        host = %host.own,
+    tracing::info!(host = %host.own,
         data = %host.data.path().display(),
         "kvnode {VERSION} is starting"
     );
@@ -75,7 +72,7 @@ pub fn run_with(options: HostOptions, run_options: RunOptions) -> Result<(), Hos
     };
     // The caller prints an error, and standard error is the log.
     if result.is_ok() {
-        tracing::info!(target: LOG_TARGET, "stopped");
+        tracing::info!("stopped");
     }
     #[cfg(feature = "otel")]
     crate::entry::stop_export();
@@ -144,7 +141,7 @@ async fn run_once(
     let end = core_choice::run_node(config, launch).await?;
     in_use::clear(host.data.path());
     if let RunEnd::NeedsRestart(why) = end {
-        tracing::error!(target: LOG_TARGET, "starting again: {why}");
+        tracing::error!("starting again: {why}");
         return Ok(true);
     }
     match member.take_verdict() {

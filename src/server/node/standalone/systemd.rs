@@ -5,8 +5,6 @@ use std::io;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 
-use super::LOG_TARGET;
-
 /// Socket that `NOTIFY_SOCKET` names, if it is set.
 pub struct Systemd(Option<io::Result<UnixDatagram>>);
 
@@ -30,7 +28,7 @@ impl Systemd {
         let message = format!("READY=1\nSTATUS={status}\n");
         let socket = socket.as_ref().map_err(|error| io::Error::from(error.kind()));
         if let Err(error) = socket.and_then(|socket| socket.send(message.as_bytes())) {
-            tracing::warn!(target: LOG_TARGET, "cannot notify systemd: {error}");
+            tracing::warn!("cannot notify systemd: {error}");
         }
     }
 }

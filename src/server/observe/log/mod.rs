@@ -22,6 +22,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use tracing::Subscriber;
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::filter::ParseError;
 use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::layer::SubscriberExt;
 
@@ -80,6 +81,12 @@ impl LogContext {
         ];
         fields.into_iter().filter_map(|(name, value)| Some((name, value?)))
     }
+}
+
+/// Parses a filter such as `info,kvraft::node::sender=debug`. A line's target is the path of its
+/// module, so `kvraft::node` stands for the crate `kvraft_node`.
+pub fn filter(directives: &str) -> Result<EnvFilter, ParseError> {
+    EnvFilter::try_new(directives.replace("kvraft::", "kvraft_"))
 }
 
 /// Returns a subscriber that writes each event that passes `filter` to `writer` as one line.

@@ -40,6 +40,20 @@ fn written(format: LogFormat, context: LogContext, log: impl FnOnce()) -> Vec<St
 }
 
 #[test]
+fn a_filter_names_a_crate_as_a_module_of_kvraft() {
+    let buffer = SharedBuffer::default();
+    let filter = filter("warn,kvraft::observe::log=debug").unwrap();
+    let subscriber =
+        subscriber(LogFormat::Text, filter, LogContext::nowhere(), buffer.clone(), false);
+    tracing::subscriber::with_default(subscriber, || {
+        tracing::debug!("selected");
+        tracing::debug!(target: "kvraft_node::sender", "elsewhere");
+    });
+    let log = String::from_utf8(buffer.0.lock().unwrap().clone()).unwrap();
+    assert!(log.contains("selected") && !log.contains("elsewhere"), "{log}");
+}
+
+#[test]
 fn a_line_includes_the_node_term_and_commit_index() {
     let context = LogContext::of(NodeId(2));
     let lines = written(LogFormat::Text, context.clone(), || {

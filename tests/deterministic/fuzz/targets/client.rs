@@ -6,15 +6,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use capnp::message::{Builder, ReaderOptions};
 use capnp::serialize;
-use kvraft::replica::{
+use kvraft_protocol::{
     Consistency, LeaseRequest, MemberRefusal, MemberRequest, MemberResult, RefusalReason, Request,
     Response,
 };
-use kvraft::rpc::client_messages::{
+use kvraft_rpc::client_messages::{
     Hello, read_request, read_response, write_request, write_response,
 };
-use kvraft::schema::client_capnp::{hello, request, response};
-use kvraft::types::{ClusterId, LeaseId, LogIndex, NodeId, Revision, Term, TraceContext};
+use kvraft_schema::client_capnp::{hello, request, response};
+use kvraft_types::{ClusterId, LeaseId, LogIndex, NodeId, Revision, Term, TraceContext};
 
 pub fn run(data: &[u8]) {
     let Some((kind, mut rest)) = data.split_first() else { return };

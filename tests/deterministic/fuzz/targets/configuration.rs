@@ -1,8 +1,8 @@
 //! Target: a configuration from a log entry or from the header of a snapshot.
 
-use kvraft::codec::{decode_configuration, encode_configuration};
-use kvraft::consensus::Configuration;
-use kvraft::types::NodeId;
+use kvraft_codec::{decode_configuration, encode_configuration};
+use kvraft_consensus::Configuration;
+use kvraft_types::NodeId;
 
 pub fn run(data: &[u8]) {
     if let Ok(first) = decode_configuration(data) {

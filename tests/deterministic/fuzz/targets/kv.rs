@@ -4,14 +4,14 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kvraft::kv::version::LATEST_VERSION;
-use kvraft::kv::{
+use kvraft_kv::version::LATEST_VERSION;
+use kvraft_kv::{
     Alarm, AlarmKind, AlarmUpdate, Announcement, Answer, Command, Compare, CompareResult,
     CompareTarget, DeleteRangeRequest, Expected, KeyValue, LeaseCheckpoint, Operation,
     OperationResult, Outcome, PutRequest, Query, RangeRequest, Refusal, RequestOp, ResponseOp,
     SessionId, SessionStamp, SortOrder, SortTarget, Transaction, TransactionResult,
 };
-use kvraft::types::{LeaseId, LogIndex, NodeId, Revision};
+use kvraft_types::{LeaseId, LogIndex, NodeId, Revision};
 
 pub fn run(data: &[u8]) {
     let Some((kind, rest)) = data.split_first() else { return };

@@ -3,12 +3,13 @@
 use bytes::Bytes;
 use capnp::message::{Builder, ReaderOptions};
 use capnp::serialize;
-use kvraft::consensus::raft::{AppendResult, Message, ReadContext, SnapshotResult};
-use kvraft::consensus::{Configuration, Entry, Payload, SnapshotChunk};
-use kvraft::replica::{Consistency, PeerMessage, RepairVerdict, Request, Response};
-use kvraft::rpc::peer_messages::{Batch, read_batch, write_batch};
-use kvraft::schema::peer_capnp::batch;
-use kvraft::types::{ClusterId, LogIndex, NodeId, RequestId, Term};
+use kvraft_consensus::raft::{AppendResult, Message, Raft, ReadContext, SnapshotResult};
+use kvraft_consensus::{Configuration, Entry, Payload, SnapshotChunk};
+use kvraft_peer::{Batch, read_batch, write_batch};
+use kvraft_protocol::{Consistency, Request, Response};
+use kvraft_replica::{PeerMessage, RepairVerdict};
+use kvraft_schema::peer_capnp::batch;
+use kvraft_types::{ClusterId, LogIndex, NodeId, RequestId, Term};
 
 pub fn run(data: &[u8]) {
     let Some(first) = read(data) else { return };
@@ -16,16 +17,16 @@ pub fn run(data: &[u8]) {
     assert_eq!(again.as_ref(), Some(&first), "decoded input survives a round trip");
 }
 
-fn read(data: &[u8]) -> Option<Batch> {
+fn read(data: &[u8]) -> Option<Batch<Raft>> {
     let mut slice = data;
     let message = serialize::read_message_from_flat_slice(&mut slice, ReaderOptions::new()).ok()?;
     read_batch(message.get_root::<batch::Reader<'_>>().ok()?).ok()
 }
 
-fn write(batch: &Batch) -> Vec<u8> {
+fn write(batch: &Batch<Raft>) -> Vec<u8> {
     let mut message = Builder::new_default();
     let root = message.init_root::<batch::Builder<'_>>();
-    write_batch((batch.cluster, batch.from, batch.to), batch.messages.iter(), root);
+    write_batch::<Raft>((batch.cluster, batch.from, batch.to), batch.messages.iter(), root);
     serialize::write_message_to_words(&message)
 }
 

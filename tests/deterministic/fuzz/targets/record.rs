@@ -2,14 +2,12 @@
 //! because otherwise nothing behind the check would be reached. A panic of the core itself is a
 //! regular result of a replay.
 
-use kvraft::consensus::raft::Raft;
-use kvraft::consensus::{
-    Config, Configuration, Consensus, Input, PersistedState, SnapshotMetadata,
-};
-use kvraft::record::{
+use kvraft_consensus::raft::Raft;
+use kvraft_consensus::{Config, Configuration, Consensus, Input, PersistedState, SnapshotMetadata};
+use kvraft_record::{
     CORE, Header, Reader, Record, State, begin_file, block, digest, replay, write_record,
 };
-use kvraft::types::{ClusterId, Instant, LogIndex, NodeId, Term};
+use kvraft_types::{ClusterId, Instant, LogIndex, NodeId, Term};
 
 fn header() -> Header {
     let (cluster, node) = (ClusterId(7), NodeId(1));

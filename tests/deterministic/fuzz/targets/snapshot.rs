@@ -2,11 +2,11 @@
 //! whose length is the first byte.
 
 use bytes::Bytes;
-use kvraft::consensus::{Configuration, SnapshotMetadata};
-use kvraft::storage::snapshot_format::{
+use kvraft_consensus::{Configuration, SnapshotMetadata};
+use kvraft_storage::snapshot_format::{
     Item, SnapshotDecoder, SnapshotEncoder, parse_snapshot_name,
 };
-use kvraft::types::{ClusterId, LogIndex, NodeId, Term};
+use kvraft_types::{ClusterId, LogIndex, NodeId, Term};
 
 const CLUSTER: ClusterId = ClusterId(7);
 

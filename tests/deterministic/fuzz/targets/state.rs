@@ -2,8 +2,8 @@
 //! parts in place of a snapshot.
 
 use bytes::Bytes;
-use kvraft::kv::{Command, StateMachine};
-use kvraft::types::LogIndex;
+use kvraft_kv::{Command, StateMachine};
+use kvraft_types::LogIndex;
 
 use super::script::Script;
 

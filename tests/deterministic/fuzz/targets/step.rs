@@ -11,12 +11,12 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use kvraft::consensus::raft::{AppendResult, Message, Raft, ReadContext, SnapshotResult};
-use kvraft::consensus::{
+use kvraft_consensus::raft::{AppendResult, Message, Raft, ReadContext, SnapshotResult};
+use kvraft_consensus::{
     Checkpoint, Config, Configuration, Consensus, Effect, Entry, Input, Lease, MembershipChange,
     Payload, Proposal, Role, SnapshotChunk, SnapshotMetadata,
 };
-use kvraft::types::{Instant, LogIndex, NodeId, RequestId, Term};
+use kvraft_types::{Instant, LogIndex, NodeId, RequestId, Term};
 
 use super::script::Script;
 use crate::core_disk::{Disk, Snapshot};

@@ -7,13 +7,13 @@
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use kvraft::consensus::raft::HardState;
-use kvraft::consensus::{Configuration, Entry, Payload, Persist};
-use kvraft::storage::format::{
+use kvraft_consensus::raft::HardState;
+use kvraft_consensus::{Configuration, Entry, Payload, Persist};
+use kvraft_storage::format::{
     EntryKind, GroupEncoder, RecordKind, Salt, SegmentHeader, Summary, VERSION, segment_name,
 };
-use kvraft::storage::{Disk, Identity, LogOptions, MemoryDisk, Operation, SegmentLog};
-use kvraft::types::{ClusterId, Instant, LogIndex, NodeId, Term, WriteId};
+use kvraft_storage::{Disk, Identity, LogOptions, MemoryDisk, Operation, SegmentLog};
+use kvraft_types::{ClusterId, Instant, LogIndex, NodeId, Term, WriteId};
 
 use super::script::Script;
 

@@ -2,9 +2,9 @@
 //! only etcd allows changes them.
 
 use bytes::Bytes;
-use kvraft::grpc::pb::authpb::{Permission, UserAddOptions, permission};
-use kvraft::grpc::pb::etcdserverpb::{self as pb, request_op::Request as Op};
-use kvraft::grpc::pb::{mvccpb, v3electionpb, v3lockpb};
+use kvraft_schema::pb::authpb::{Permission, UserAddOptions, permission};
+use kvraft_schema::pb::etcdserverpb::request_op::Request as Op;
+use kvraft_schema::pb::{etcdserverpb as pb, mvccpb, v3electionpb, v3lockpb};
 use tonic::Status;
 
 use crate::support::etcd_client::Client;

@@ -1,7 +1,7 @@
 //! Answers, without the fields that may differ.
 
-use kvraft::grpc::pb::etcdserverpb as pb;
-use kvraft::grpc::pb::etcdserverpb::ResponseHeader;
+use kvraft_schema::pb::etcdserverpb as pb;
+use kvraft_schema::pb::etcdserverpb::ResponseHeader;
 use tonic::{Code, Status};
 
 use super::watch::History;

@@ -1,10 +1,10 @@
 //! Requests at the edges of etcd's limits and numbers, which random requests rarely hit.
 
 use bytes::Bytes;
-use kvraft::grpc::pb::etcdserverpb as pb;
-use kvraft::grpc::pb::etcdserverpb::compare::{CompareTarget, TargetUnion};
-use kvraft::grpc::pb::etcdserverpb::range_request::{SortOrder, SortTarget};
-use kvraft::grpc::pb::etcdserverpb::request_op::Request as Op;
+use kvraft_schema::pb::etcdserverpb as pb;
+use kvraft_schema::pb::etcdserverpb::compare::{CompareTarget, TargetUnion};
+use kvraft_schema::pb::etcdserverpb::range_request::{SortOrder, SortTarget};
+use kvraft_schema::pb::etcdserverpb::request_op::Request as Op;
 use prost::Message;
 
 use super::answer::Answer;

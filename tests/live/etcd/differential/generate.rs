@@ -3,11 +3,11 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use kvraft::grpc::pb::etcdserverpb as pb;
-use kvraft::grpc::pb::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-use kvraft::grpc::pb::etcdserverpb::range_request::{SortOrder, SortTarget};
-use kvraft::grpc::pb::etcdserverpb::watch_create_request::FilterType;
-use kvraft::grpc::pb::etcdserverpb::{RequestOp, request_op};
+use kvraft_schema::pb::etcdserverpb as pb;
+use kvraft_schema::pb::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use kvraft_schema::pb::etcdserverpb::range_request::{SortOrder, SortTarget};
+use kvraft_schema::pb::etcdserverpb::watch_create_request::FilterType;
+use kvraft_schema::pb::etcdserverpb::{RequestOp, request_op};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 

@@ -2,11 +2,11 @@
 
 use futures::TryStreamExt;
 use futures::future::join_all;
-use kvraft::grpc::pb::etcdserverpb as pb;
-use kvraft::grpc::pb::etcdserverpb::range_request::SortTarget;
-use kvraft::grpc::pb::etcdserverpb::watch_request::RequestUnion;
-use kvraft::grpc::pb::etcdserverpb::{ResponseOp, response_op};
-use kvraft::grpc::pb::mvccpb::KeyValue;
+use kvraft_schema::pb::etcdserverpb as pb;
+use kvraft_schema::pb::etcdserverpb::range_request::SortTarget;
+use kvraft_schema::pb::etcdserverpb::watch_request::RequestUnion;
+use kvraft_schema::pb::etcdserverpb::{ResponseOp, response_op};
+use kvraft_schema::pb::mvccpb::KeyValue;
 use prost::Message;
 use tonic::Status;
 

@@ -1,8 +1,8 @@
 //! Watches whose end is known, so that no comparison depends on time.
 
-use kvraft::grpc::pb::etcdserverpb as pb;
-use kvraft::grpc::pb::etcdserverpb::watch_request::RequestUnion;
-use kvraft::grpc::pb::mvccpb::Event;
+use kvraft_schema::pb::etcdserverpb as pb;
+use kvraft_schema::pb::etcdserverpb::watch_request::RequestUnion;
+use kvraft_schema::pb::mvccpb::Event;
 use tokio::time::timeout;
 use tonic::Streaming;
 

@@ -110,7 +110,7 @@ impl<'a> Facts<'a> {
     }
 
     pub fn is_off(&self, rule: Bug) -> bool {
-        self.made.setup.bugs.has(rule)
+        self.made.setup.bugs.is(rule)
     }
 
     /// Returns true if `voter` is the node itself, or its consent has arrived.

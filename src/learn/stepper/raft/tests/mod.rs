@@ -131,7 +131,7 @@ fn every_reason_is_true_and_suffices_with_all_rules_on() {
 fn every_reason_is_true_and_suffices_with_each_rule_off() {
     for bug in Bug::ALL.iter().filter(|bug| !OUTSIDE_THE_CORE.contains(bug)) {
         (0..kvraft_sweep::size(1, 3))
-            .for_each(|seed| _ = run(u64::from(bug.number()) * 3 + seed, Some(*bug)));
+            .for_each(|seed| _ = run(u64::from(bug.row().number) * 3 + seed, Some(*bug)));
     }
 }
 

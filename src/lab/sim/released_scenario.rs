@@ -1,1 +1,0 @@
-../../released/scenario_shapes.rs

@@ -1,3 +1,0 @@
-pub use kvraft_net::connection_limit::{
-    Connection, Connections, FIRST_REQUEST_GRACE, MAX_CLOSING, RequestGuard,
-};

@@ -1,1 +1,0 @@
-pub use kvraft_config::quota::{DEFAULT_BYTES, Quota};

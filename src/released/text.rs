@@ -1,8 +1,0 @@
-pub use kvraft_text::{NotText, TextReader, decode, why_not_text};
-
-pub mod units {
-    pub use kvraft_text::units::{
-        parse_date, parse_duration, parse_fraction, parse_jump, parse_positive_duration,
-        parse_rate, parse_size, parse_timestamp, short_duration, short_size, timestamp, unix_days,
-    };
-}
