@@ -7,11 +7,10 @@ use std::process::ExitCode;
 use clap::builder::{BoolishValueParser, RangedI64ValueParser};
 use clap::{Args, Parser, Subcommand, value_parser};
 
-use kvraft_config::client_threads;
-use kvraft_config::gateway_errors::{self, GatewayErrors};
-use kvraft_config::requests::{self, RequestSettings};
-use kvraft_config::{ConfigError, Members, NodeConfig};
-use kvraft_config::{TimeoutMode, timeout_mode};
+use kvraft_config::clients::MAX_THREADS;
+use kvraft_config::gateway_errors::GatewayErrors;
+use kvraft_config::node_flags::{self, NodeFlags};
+use kvraft_config::{ConfigError, Members, NodeConfig, TimeoutMode};
 use kvraft_discovery::PeerSource;
 use kvraft_limits::Limits;
 use kvraft_node::RunOptions;
@@ -102,31 +101,30 @@ struct Run {
     #[arg(long, value_name = "N", env = "KVRAFT_MAX_VERSION",
           value_parser = value_parser!(u16).range(1..))]
     max_version: Option<u16>,
-    /// Whether election timeouts grow while links or disks are slow, and a slow leader hands over.
-    #[arg(long, value_name = "adaptive|fixed", env = timeout_mode::VARIABLE,
-          default_value = "adaptive")]
-    timeouts: TimeoutMode,
+    /// Whether election timeouts grow while links or disks are slow, and a slow leader hands over
+    /// [default: adaptive].
+    #[arg(long, value_name = "adaptive|fixed", env = node_flags::TIMEOUTS_VARIABLE)]
+    timeouts: Option<TimeoutMode>,
     /// Memory for all clients [default: a quarter of what the data leaves, at most 1GiB].
     #[arg(long, value_name = "SIZE", env = "KVRAFT_CLIENT_MEMORY", value_parser = client_memory)]
     client_memory: Option<usize>,
     /// Threads that serve etcd's API [default: one for each core, at most 8; none on one core].
-    #[arg(long, value_name = "N", env = client_threads::VARIABLE,
-          value_parser = value_parser!(u16).range(..=client_threads::MAX))]
+    #[arg(long, value_name = "N", env = node_flags::CLIENT_THREADS_VARIABLE,
+          value_parser = value_parser!(u16).range(..=i64::from(MAX_THREADS)))]
     client_threads: Option<u16>,
-    /// Limit of the operations in each branch of a transaction, as in etcd.
-    #[arg(long, value_name = "N", env = requests::OPERATIONS_VARIABLE,
-          default_value_t = Limits::DEFAULT.max_txn_ops)]
-    max_txn_ops: usize,
-    /// Limit of a write's size, as in etcd; at most 10MiB.
-    #[arg(long, value_name = "SIZE", env = requests::BYTES_VARIABLE, value_parser = parse_size,
-          default_value = "1536KiB")]
-    max_request_bytes: usize,
+    /// Limit of the operations in each branch of a transaction, as in etcd [default: 128].
+    #[arg(long, value_name = "N", env = node_flags::MAX_TXN_OPS_VARIABLE)]
+    max_txn_ops: Option<usize>,
+    /// Limit of a write's size, as in etcd; at most 10MiB [default: 1536KiB].
+    #[arg(long, value_name = "SIZE", env = node_flags::MAX_REQUEST_BYTES_VARIABLE,
+          value_parser = parse_size)]
+    max_request_bytes: Option<usize>,
     /// Lower limits, with which tests reach them.
-    #[arg(long, value_name = "NAME=N,…", env = kvraft_config::lowered_limits::VARIABLE)]
+    #[arg(long, value_name = "NAME=N,…", env = node_flags::LIMITS_VARIABLE)]
     limits: Option<Limits>,
-    /// Version of etcd whose errors the JSON gateway sends.
-    #[arg(long, value_name = "3.5|3.6", env = gateway_errors::VARIABLE, default_value_t)]
-    gateway_errors: GatewayErrors,
+    /// Version of etcd whose errors the JSON gateway sends [default: 3.5].
+    #[arg(long, value_name = "3.5|3.6", env = node_flags::GATEWAY_ERRORS_VARIABLE)]
+    gateway_errors: Option<GatewayErrors>,
     #[command(flatten)]
     host: HostArguments,
 }
@@ -180,7 +178,8 @@ struct HostArguments {
     /// Address that clients should use [default: this host's entry, with the client port].
     #[arg(long, value_name = "HOST[:PORT]", env = "KVRAFT_ADVERTISE_CLIENT")]
     advertise_client: Option<String>,
-    /// File with further settings, such as timeouts and the quota, named as in node.toml.
+    /// File with further settings, such as timeouts and the quota, named as in node.toml. Flags
+    /// and variables replace its values.
     #[arg(long, value_name = "FILE", env = "KVRAFT_SETTINGS")]
     settings: Option<PathBuf>,
 }
@@ -190,7 +189,7 @@ fn port() -> RangedI64ValueParser<u16> {
 }
 
 impl HostArguments {
-    fn into_options(self) -> Result<HostOptions, HostError> {
+    fn into_options(self, flags: NodeFlags) -> Result<HostOptions, HostError> {
         let refused = |why: &str| Err(HostError::Refused(why.to_owned()));
         let peers = match (self.peers, self.peers_file) {
             (Some(list), None) => PeerSource::List(list),
@@ -208,16 +207,20 @@ impl HostArguments {
                 );
             }
         };
-        let mut options = HostOptions::new(peers, self.data, security);
-        options.host = self.host;
-        options.cluster_file = self.cluster_file;
-        options.listen = self.listen;
-        options.peer_port = self.peer_port;
-        options.client_port = self.client_port;
-        options.http_port = self.http_port;
-        options.advertise_client = self.advertise_client;
-        options.settings = self.settings;
-        Ok(options)
+        Ok(HostOptions {
+            peers,
+            data: self.data,
+            security,
+            host: self.host,
+            cluster_file: self.cluster_file,
+            listen: self.listen,
+            peer_port: self.peer_port,
+            client_port: self.client_port,
+            http_port: self.http_port,
+            advertise_client: self.advertise_client,
+            settings: self.settings,
+            flags,
+        })
     }
 }
 
@@ -278,33 +281,26 @@ fn execute(command: Command) -> Result<(), Failure> {
 }
 
 fn run(arguments: Run) -> Result<(), Failure> {
-    let Run { max_version, timeouts, client_memory, gateway_errors, host, .. } = arguments;
-    let Run { config, max_txn_ops, max_request_bytes, limits, client_threads, .. } = arguments;
-    let check_requests = |consensus| {
-        let valid = RequestSettings { max_txn_ops, max_request_bytes }.validate(consensus);
-        valid.map_err(HostError::Refused)
-    };
-    let limits = Limits { max_txn_ops, max_request_bytes, ..limits.unwrap_or(Limits::DEFAULT) };
-    let options = RunOptions {
-        max_version,
-        timeouts,
-        client_memory,
-        gateway_errors,
-        limits,
-        client_threads: client_threads.map(usize::from),
-        owns_process: true,
+    let Run { config, max_version, client_memory, host, .. } = arguments;
+    let options = RunOptions { max_version, client_memory };
+    let flags = NodeFlags {
+        timeouts: arguments.timeouts,
+        gateway_errors: arguments.gateway_errors,
+        max_txn_ops: arguments.max_txn_ops,
+        max_request_bytes: arguments.max_request_bytes,
+        limits: arguments.limits,
+        client_threads: arguments.client_threads,
     };
     let Some(file) = config else {
-        check_requests(Default::default())?;
-        return Ok(standalone::run_with(host.into_options()?, options)?);
+        return Ok(standalone::run(host.into_options(flags)?, options)?);
     };
-    let config = NodeConfig::read(&file)?;
-    check_requests(config.consensus)?;
+    let mut config = NodeConfig::read(&file)?;
+    flags.apply_to(&mut config).map_err(HostError::Refused)?;
     if let Err(error) = StartRecord::of(&config, &file).save() {
         eprintln!("warning: {error}; `kvnode init` cannot tell that this node has run");
     }
     export_former_paths(&config);
-    Ok(kvraft_node::run_with(config, options)?)
+    Ok(kvraft_node::run(config, options)?)
 }
 
 /// Passes on the former paths of the cluster's directory if it was moved: the log names the other

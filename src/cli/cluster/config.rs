@@ -9,13 +9,13 @@ use crate::Global;
 use crate::common::job::{Job, Needs};
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format};
-use kvraft_advice::Command;
-use kvraft_config::ClusterConfig;
-use kvraft_config::applied::Pending;
-use kvraft_config::requests::RequestSettings;
+use kvraft_advice::{Advice, Command};
+use kvraft_config::applied::{self, Pending};
 use kvraft_config::settings::{self, Change, Current, Edit, EditError, EditedFile};
+use kvraft_config::{ClusterConfig, ClusterDirectory};
 use kvraft_handle::check_config;
-use kvraft_supervisor::launch::DEFAULT_NODES;
+use kvraft_supervisor::launch::{self, DEFAULT_NODES};
+use kvraft_supervisor::state::StateFile;
 
 /// Indent of a setting's meaning.
 const INDENT: usize = 4;
@@ -169,11 +169,10 @@ fn read(global: &Global) -> Result<Vec<Current>, Failure> {
     let directory = global.cluster().directory()?;
     let file = directory.cluster_toml();
     if file.exists() {
-        let requests = RequestSettings::of_cluster(directory.path())?;
-        return Ok(settings::current(&ClusterConfig::read(&file)?, requests));
+        return Ok(settings::current(&ClusterConfig::read(&file)?));
     }
     output::note(format!("there is no cluster `{}`; a new one would have this", global.name));
-    Ok(settings::current(&super::settings::new_config(global, DEFAULT_NODES)?, Default::default()))
+    Ok(settings::current(&super::settings::new_config(global, DEFAULT_NODES)?))
 }
 
 /// Returns the pending settings whose keys contain `word`.
@@ -227,6 +226,7 @@ async fn change(global: &Global, edits: &[Edit]) -> Result<(), Failure> {
         Failure::failed(error.to_string()).suggest("give a new cluster its settings", up)
     })?;
     directory.check_owner()?;
+    check_supervisor(global, &directory, edits).await?;
     let mut file = EditedFile::open(&directory.cluster_toml())?;
     let refuse = |error| {
         let keys = Vec::from_iter(edits.iter().map(Edit::key)).join(", ");
@@ -240,18 +240,31 @@ async fn change(global: &Global, edits: &[Edit]) -> Result<(), Failure> {
             Err(in_file) => return Err(Failure::usage(format!("{in_file}; nothing was changed"))),
         },
     };
-    let old_requests = RequestSettings::of_cluster(directory.path())?;
-    let requests = Edit::apply_to_requests(edits, old_requests, &config).map_err(refuse)?;
     check_config(cluster.engine(), &config)?;
-    requests.save(directory.path()).map_err(|error| {
-        Failure::failed(format!("cannot write to {}: {error}", directory.path().display()))
-    })?;
     file.save()?;
 
     let pending = pending::ask(global).await?;
-    let all = settings::current(&config, requests);
+    let all = settings::current(&config);
     let row = |edit| Row::of(&all, edit, pending.as_deref().unwrap_or_default());
     print_change(global, edits.iter().map(row).collect(), pending)
+}
+
+/// Refuses a key because of which the running supervisor would ignore the whole file.
+async fn check_supervisor(
+    global: &Global,
+    directory: &ClusterDirectory,
+    edits: &[Edit],
+) -> Result<(), Failure> {
+    let Some(edit) = edits.iter().find(|edit| edit.setting.is_new()) else { return Ok(()) };
+    if applied::supervisor_knows_new_keys(directory) || launch::connect(directory).await.is_err() {
+        return Ok(());
+    }
+    let supervisor = StateFile::read(directory).ok().flatten().and_then(|state| state.supervisor);
+    let kill = supervisor.map(|supervisor| Command::new("kill").arg(supervisor.pid));
+    let commands = kill.into_iter().chain([global.command("cluster up")]);
+    let why = format!("the running supervisor is too old for `{}` in cluster.toml", edit.key());
+    Err(Failure::failed(format!("{why}; nothing was changed"))
+        .next(Advice::new("replace it first, while the nodes keep running", commands)))
 }
 
 fn check_can_change(global: &Global, edit: &Edit) -> Result<(), Failure> {

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 
+use super::settings::{check_agrees, is_given};
 use crate::failure::Failure;
 use kvraft_config::gateway_errors::GatewayErrors;
 use kvraft_config::{ClusterConfig, ClusterDirectory};
@@ -58,14 +59,18 @@ impl EngineOptions {
     }
 
     /// Finds the engine's program, checks it, and adapts the `config` of a new cluster. `settings`
-    /// are the values of `--set`, of which `cluster.toml` does not hold all.
+    /// are the values of `--set`, which `config` already has.
     pub async fn resolve(
         &self,
         config: &mut ClusterConfig,
         settings: &[String],
     ) -> Result<EngineSettings, Failure> {
-        let requests = super::settings::requests(config, Default::default(), settings)?;
-        Ok(self.choice().resolve(config).await?.with_requests(requests))
+        let by_set = config.clone();
+        let engine = self.choice().resolve(config).await?;
+        if self.gateway_errors.is_some() && is_given(config, settings, "clients.gateway_errors") {
+            check_agrees(&by_set, config)?;
+        }
+        Ok(engine)
     }
 
     /// Refuses options that differ from those with which the cluster was created.

@@ -2,7 +2,6 @@
 
 use crate::Global;
 use crate::failure::Failure;
-use kvraft_config::requests::RequestSettings;
 use kvraft_config::settings::{self, Change, Edit, EditError};
 use kvraft_config::{ClusterConfig, ClusterDirectory};
 use kvraft_supervisor::engine::{Engine, Feature};
@@ -51,25 +50,11 @@ pub fn check_engine(engine: &dyn Engine, edits: &[Edit]) -> Result<(), Failure> 
         return Err(Failure::usage("etcd takes its timings from flags")
             .next("for example: --etcd-flag=--election-timeout=500"));
     }
-    if edits.iter().any(|edit| edit.setting.limits_requests()) && !takes_settings {
+    if edits.iter().any(|edit| edit.setting.section() == "requests") && !takes_settings {
         return Err(Failure::usage("etcd takes its limits on requests from flags")
             .next("for example: --etcd-flag=--max-txn-ops=1024"));
     }
     Ok(())
-}
-
-/// Returns the limits on requests with the values of `--set`.
-pub fn requests(
-    config: &ClusterConfig,
-    mut requests: RequestSettings,
-    settings: &[String],
-) -> Result<RequestSettings, Failure> {
-    for setting in settings {
-        let apply = |edits: Vec<Edit>| Edit::apply_to_requests(&edits, requests, config);
-        let changed = edits_of(config, setting).and_then(apply);
-        requests = changed.map_err(|error| refuse(setting, error))?;
-    }
-    Ok(requests)
 }
 
 /// Turns `SECTION={a=1,b=2}` into edits that restore the section's defaults, and set these keys.
@@ -80,7 +65,7 @@ fn edits_of(config: &ClusterConfig, setting: &str) -> Result<Vec<Edit>, EditErro
     };
     let prefix = format!("{}.", section.trim());
     let mut edits = Vec::new();
-    let all = settings::current(config, Default::default());
+    let all = settings::current(config);
     for old in all.iter().filter(|current| current.key.starts_with(&prefix)) {
         edits.push(Edit::unset(&old.key)?);
     }
@@ -128,6 +113,12 @@ pub fn check_agrees(by_set: &ClusterConfig, by_options: &ClusterConfig) -> Resul
     Ok(())
 }
 
+/// True if one of the values of `--set` is for `key`.
+pub fn is_given(config: &ClusterConfig, settings: &[String], key: &str) -> bool {
+    let mut edits = settings.iter().flat_map(|setting| edits_of(config, setting)).flatten();
+    edits.any(|edit| edit.has_value() && edit.key() == key)
+}
+
 /// Accepts `--set` for an existing cluster only if it changes nothing, so that a command line can
 /// be repeated.
 pub fn check_existing(
@@ -137,10 +128,7 @@ pub fn check_existing(
 ) -> Result<(), Failure> {
     for setting in settings {
         let existing = ClusterConfig::read(&directory.cluster_toml())?;
-        let limits = RequestSettings::of_cluster(directory.path())?;
-        if apply(&existing, setting).map_err(|error| refuse(setting, error))? != existing
-            || requests(&existing, limits, std::slice::from_ref(setting))? != limits
-        {
+        if apply(&existing, setting).map_err(|error| refuse(setting, error))? != existing {
             let why = format!("the cluster `{}` exists with another value", global.name);
             return Err(Failure::usage(format!("--set {setting}: {why}"))
                 .suggest("change it", global.command("config set").arg(setting)));

@@ -14,9 +14,10 @@ use crate::common::units::{parse_positive_duration, short_duration};
 use crate::failure::{Cause, CommandResult, Exit, Failure};
 use crate::output::{self, Format, Progress};
 use kvraft_advice::Advice;
+use kvraft_config::settings::{Edit, EditedFile};
 use kvraft_config::{
     ClusterConfig, ClusterDirectory, Durability, Home, LogFormat, MAX_NODES, SlowMotion,
-    TimeoutMode, TlsMode, Transport, timeout_mode,
+    TimeoutMode, TlsMode, Transport,
 };
 use kvraft_consensus::{Algorithm, FaultModel};
 use kvraft_control::health::ClusterReport;
@@ -146,15 +147,18 @@ pub async fn run(global: &Global, command: Up) -> CommandResult {
     let algorithm = command.consensus.unwrap_or_default();
     let nodes = initial_nodes(command.nodes, algorithm, launch::DEFAULT_NODES)?;
     let mut config = new_config(global, nodes)?;
+    if let Some(mode) = command.timeouts {
+        check_has_timeout_modes(&directory, &command.engine, algorithm)?;
+        config.timeouts = mode;
+    }
     if directory.cluster_toml().exists() {
         settings::check_existing(global, &directory, &command.settings)?;
     } else if !command.settings.is_empty() {
         config = launch::with_requested(&config, &wanted);
         config = settings::for_up(config, command.engine.engine(), &command.settings)?;
-        settings::check_agrees(&config, &launch::with_requested(&config, &wanted))?;
-    }
-    if command.timeouts.is_some() {
-        check_has_timeout_modes(&directory, &command.engine, algorithm)?;
+        let mut by_options = launch::with_requested(&config, &wanted);
+        by_options.timeouts = command.timeouts.unwrap_or(config.timeouts);
+        settings::check_agrees(&config, &by_options)?;
     }
     directory.check_owner()?;
     if launch::prepare_directory(&directory).await? {
@@ -180,7 +184,7 @@ pub async fn run(global: &Global, command: Up) -> CommandResult {
             .suggest("take it down first", global.command("cluster down")));
     }
     if let Some(mode) = command.timeouts {
-        choose_timeouts(global, &directory, mode, running)?;
+        choose_timeouts(global, &directory, config.timeouts, mode, running)?;
     }
     if !running {
         launch::check_ports(&directory, &config)?;
@@ -253,21 +257,24 @@ fn check_has_timeout_modes(
 fn choose_timeouts(
     global: &Global,
     directory: &ClusterDirectory,
+    current: TimeoutMode,
     mode: TimeoutMode,
     is_running: bool,
 ) -> Result<(), Failure> {
-    let path = directory.path();
-    let current = timeout_mode::of_cluster(path);
-    if is_running && mode != current {
+    if mode == current {
+        return Ok(());
+    }
+    if is_running {
         let name = &global.name;
         return Err(Failure::failed(format!(
             "the cluster `{name}` is running with {current} timeouts"
         ))
         .suggest("take it down first", global.command("cluster down")));
     }
-    timeout_mode::save(path, mode).map_err(|error| {
-        Failure::failed(format!("cannot save the timeouts in {}: {error}", path.display()))
-    })
+    let mut file = EditedFile::open(&directory.cluster_toml())?;
+    let changed = format!("timeouts={mode}").parse().and_then(|edit: Edit| file.change(&[edit]));
+    changed.map_err(|error| Failure::failed(format!("cannot change the timeouts: {error}")))?;
+    Ok(file.save()?)
 }
 
 /// Returns the number of nodes of a new cluster. `default` applies if nodes do not lie.

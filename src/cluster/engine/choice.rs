@@ -7,8 +7,6 @@ use super::etcd::Etcd;
 use super::kvraft::Kvraft;
 use super::{Driver, Engine};
 use kvraft_config::etcd::{EtcdSettings, PROCESS_NAME, data_directory, settings_file};
-use kvraft_config::gateway_errors::{self, GatewayErrors};
-use kvraft_config::requests::RequestSettings;
 use kvraft_config::{NodeDirectory, ignore_not_found, replace_file};
 use kvraft_control::ClusterStatus;
 use kvraft_process::{Identity, ProcessList};
@@ -40,13 +38,11 @@ pub fn node_processes(processes: &ProcessList, node: &NodeDirectory) -> io::Resu
 #[derive(Clone, Debug, Default)]
 pub struct EngineSettings {
     etcd: Option<EtcdSettings>,
-    gateway_errors: GatewayErrors,
-    requests: RequestSettings,
 }
 
 impl From<EtcdSettings> for EngineSettings {
     fn from(settings: EtcdSettings) -> EngineSettings {
-        EngineSettings { etcd: Some(settings), ..EngineSettings::default() }
+        EngineSettings { etcd: Some(settings) }
     }
 }
 
@@ -55,24 +51,7 @@ pub fn etcd_settings(settings: &EngineSettings) -> Option<&EtcdSettings> {
     settings.etcd.as_ref()
 }
 
-/// Returns the settings of kvraft's own nodes.
-pub fn kvraft_settings(gateway_errors: GatewayErrors) -> EngineSettings {
-    EngineSettings { gateway_errors, ..EngineSettings::default() }
-}
-
-/// True if [`EngineSettings::save`] writes a file.
-pub fn needs_files(settings: &EngineSettings) -> bool {
-    settings.etcd.is_some()
-        || settings.gateway_errors != GatewayErrors::default()
-        || settings.requests != RequestSettings::default()
-}
-
 impl EngineSettings {
-    #[doc(hidden)]
-    pub fn with_requests(self, requests: RequestSettings) -> EngineSettings {
-        EngineSettings { requests, ..self }
-    }
-
     pub fn engine(&self) -> &'static dyn Engine {
         if self.etcd.is_some() { &Etcd } else { &Kvraft }
     }
@@ -80,8 +59,6 @@ impl EngineSettings {
     /// Records the engine in an existing directory. This must precede the cluster's
     /// `cluster.toml`, from which on other commands may start it.
     pub fn save(&self, cluster_directory: &Path) -> io::Result<()> {
-        gateway_errors::save(cluster_directory, self.gateway_errors)?;
-        self.requests.save(cluster_directory)?;
         let path = settings_file(cluster_directory);
         match &self.etcd {
             // An earlier attempt to create the cluster may have left the file.

@@ -12,7 +12,8 @@ use kvraft_chaos::{Effects, FaultKind};
 use kvraft_config::clients::Clients;
 use kvraft_config::etcd::{PROCESS_NAME, data_directory, has_log, sync_filter_error_file};
 use kvraft_config::{
-    Address, ClusterConfig, Durability, NodeDirectory, Storage, TlsMode, Transport,
+    Address, ClusterConfig, Durability, NodeDirectory, RequestSettings, Storage, TimeoutMode,
+    TlsMode, Transport,
 };
 use kvraft_control::{ClusterStatus, LinkTraffic, NodeState, NodeStatus};
 use kvraft_process::{self as process, Identity, Process, Signal};
@@ -64,6 +65,9 @@ impl Engine for Etcd {
             (config.durability != Durability::Fsync, "--durability"),
             (config.tls.mode != TlsMode::Off, "--tls"),
             (config.record, "--record"),
+            (config.timeouts != TimeoutMode::default(), "`timeouts`"),
+            (config.lowered_limits.is_some(), "`lowered_limits`"),
+            (config.requests != RequestSettings::default(), "the settings in [requests]"),
             (!config.timings.slow.is_real_time(), "--slow"),
             (config.timings.lease_clock_error_millis.is_some(), "`lease_clock_error_millis`"),
             (config.storage != Storage::default(), "the settings in [storage]"),

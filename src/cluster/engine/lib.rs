@@ -21,10 +21,7 @@ use kvraft_config::{ClusterConfig, NodeDirectory};
 use kvraft_control::{ClusterStatus, NodeState, NodeStatus};
 use kvraft_process::{Identity, Process};
 
-pub use choice::{
-    EngineSettings, driver_of, etcd_settings, kvraft_settings, needs_files, node_processes, of,
-    of_status,
-};
+pub use choice::{EngineSettings, driver_of, etcd_settings, node_processes, of, of_status};
 pub use etcd::Etcd;
 pub use kvraft::Kvraft;
 pub use support::{Feature, RefusedChange, Unsupported};

@@ -6,9 +6,9 @@ use super::HandleError;
 use super::error::EngineError;
 use super::etcd_program::{check_program, find_program};
 use kvraft_config::etcd::{EtcdSettings, settings_file};
-use kvraft_config::gateway_errors::{self, GatewayErrors};
+use kvraft_config::gateway_errors::GatewayErrors;
 use kvraft_config::{ClusterConfig, ClusterDirectory};
-use kvraft_engine::{Engine, EngineSettings, Etcd, Kvraft, kvraft_settings, needs_files};
+use kvraft_engine::{Engine, EngineSettings, Etcd, Kvraft, etcd_settings};
 use kvraft_supervisor::settings_check::check_files;
 
 /// One of the engines.
@@ -63,7 +63,10 @@ impl EngineChoice<'_> {
             if self.has_settings() {
                 return Err(EngineError::SettingsWithoutEtcd.into());
             }
-            return Ok(kvraft_settings(self.gateway_errors.unwrap_or_default()));
+            if let Some(errors) = self.gateway_errors {
+                config.clients.gateway_errors = errors;
+            }
+            return Ok(EngineSettings::default());
         }
         if self.gateway_errors.is_some() {
             return Err(EngineError::GatewayErrorsOfEtcd.into());
@@ -86,14 +89,14 @@ impl EngineChoice<'_> {
         {
             return Err(EngineError::OtherEngine(existing).into());
         }
-        match (self.gateway_errors, gateway_errors::of_cluster(path)) {
-            (Some(_), _) if existing == Etcd.name() => {
+        if let Some(wanted) = self.gateway_errors {
+            if existing == Etcd.name() {
                 return Err(EngineError::GatewayErrorsOfEtcd.into());
             }
-            (Some(wanted), current) if wanted != current => {
+            let current = ClusterConfig::read(&directory.cluster_toml())?.clients.gateway_errors;
+            if wanted != current {
                 return Err(EngineError::OtherGatewayErrors(current).into());
             }
-            _ => {}
         }
         if self.has_settings() {
             let EtcdSettings { binary, flags, .. } = EtcdSettings::read(path)?;
@@ -126,7 +129,7 @@ pub fn save_engine(
     directory: &ClusterDirectory,
     settings: &EngineSettings,
 ) -> Result<(), HandleError> {
-    if needs_files(settings) {
+    if etcd_settings(settings).is_some() {
         directory.create()?;
     }
     let path = settings_file(directory.path());

@@ -38,11 +38,8 @@ use super::process_faults::ProcessFaults;
 use super::progress::{self, StartError};
 use super::rescue;
 use super::tls::ClusterTls;
-use kvraft_config::requests::RequestSettings;
-use kvraft_config::{
-    NodeDirectory, applied, client_threads, gateway_errors, lowered_limits, rescue_directory,
-    rescued_files, timeout_mode,
-};
+use kvraft_config::node_flags::STANDALONE_VARIABLES;
+use kvraft_config::{NodeDirectory, applied, rescue_directory, rescued_files};
 use kvraft_control::{Action, MembershipIntent};
 use kvraft_process::lifecycle::{EXIT_REFUSED, LifecycleAction, StartReason};
 use kvraft_process::program::Program;
@@ -108,19 +105,7 @@ impl Launcher {
         let node_directory = self.cluster.directory.node(id);
         let stderr_offset =
             open_stderr_file(&node_directory.stderr()).and_then(|file| Ok(file.metadata()?.len()));
-        let timeouts = timeout_mode::of_cluster(self.cluster.directory.path());
-        let errors = gateway_errors::of_cluster(self.cluster.directory.path());
-        let limits = lowered_limits::of_cluster(self.cluster.directory.path());
-        let threads = client_threads::of_cluster(self.cluster.directory.path());
-        let requests = match RequestSettings::of_cluster(self.cluster.directory.path()) {
-            Ok(requests) => requests,
-            Err(error) => {
-                let why = error.to_string();
-                self.nodes.transition(id, |node, now| node.spawn_failed(now, &why, true));
-                return;
-            }
-        };
-        if let Err(error) = applied::record_start(&self.cluster.directory, id, &config, requests) {
+        if let Err(error) = applied::record_start(&self.cluster.directory, id, &config) {
             tracing::warn!(node = %id, "cannot record its settings: {error}");
         }
         let spawn = |mut command: Command| {
@@ -128,12 +113,10 @@ impl Launcher {
                 .arg(self.cluster.engine.run_command())
                 .arg("--config")
                 .arg(node_directory.node_toml())
-                .env(timeout_mode::VARIABLE, timeouts.to_string())
-                .env(gateway_errors::VARIABLE, errors.to_string())
-                .envs(requests.variables())
-                .envs(limits.iter().map(|limits| (lowered_limits::VARIABLE, limits)))
-                .envs(threads.iter().map(|count| (client_threads::VARIABLE, count)))
                 .current_dir(node_directory.path());
+            for variable in STANDALONE_VARIABLES {
+                command.env_remove(variable);
+            }
             if self.cluster.state().chaos.memory_limit(id).is_some() {
                 // A backtrace without memory deadlocks, and the node cannot prevent one before
                 // `main`.

@@ -47,6 +47,7 @@ use super::throughput::sample_throughput;
 use super::{byzantine, certificate_set, engine};
 use super::{health_events, launch};
 use crate::rescue;
+use kvraft_config::settings::migration::migrate;
 use kvraft_config::{
     ClusterConfig, ClusterDirectory, ConfigError, TlsMode, applied, create_file, in_use,
     steady_clock,
@@ -111,6 +112,12 @@ pub async fn run(options: Options) -> Result<SupervisorExit, SupervisorError> {
     let events = EventLog::open(directory).map_err(failed("open the history"))?;
     let mut state = StateFile::read_or_new(&config, directory)?;
     let found = find_nodes(directory, &state)?;
+    if found.is_empty()
+        && let Err(error) = migrate(&directory.cluster_toml())
+    {
+        // The side files stay in effect, for example on a full disk.
+        tracing::warn!("cannot move all settings into cluster.toml: {error}");
+    }
     let mut ports = PortClaims::default();
     let startup_events = prepare(directory, &config, &mut state, &found, &mut ports)?;
     let http = state.http;

@@ -463,7 +463,10 @@ impl StateFile {
             quota: settings.quota,
             record: config.record,
             log_format: config.log_format,
+            timeouts: config.timeouts,
+            lowered_limits: config.lowered_limits,
             clients: config.clients.clone(),
+            requests: config.requests,
             tls: (config.tls.mode != TlsMode::Off).then(|| NodeTls {
                 mode: config.tls.mode,
                 client_certificates: config.tls.client_certificates,

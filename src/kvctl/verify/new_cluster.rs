@@ -8,7 +8,8 @@ use kvraft_cli::cluster::settings::new_config;
 use kvraft_cli::cluster::up::initial_nodes;
 use kvraft_cli::common::temporary_cluster::TemporaryCluster;
 use kvraft_cli::failure::Failure;
-use kvraft_config::{ClusterConfig, Durability, MAX_NODES, client_threads, lowered_limits};
+use kvraft_config::node_flags::{CLIENT_THREADS_VARIABLE, LIMITS_VARIABLE};
+use kvraft_config::{ClusterConfig, Durability, LoweredLimits, MAX_NODES};
 use kvraft_consensus::Algorithm;
 use kvraft_limits::Limits;
 use kvraft_supervisor::engine::Feature;
@@ -67,23 +68,17 @@ impl NewCluster {
             engine.engine().supports(Feature::NodeSettings) && std::env::var_os(variable).is_none()
         };
         let mut random = Random::from_seed(seed ^ u64::from_le_bytes(*b"limits!!"));
-        if is_open(lowered_limits::VARIABLE) {
+        if is_open(LIMITS_VARIABLE) {
             let kept = [0, 100, config.storage.keep_entries];
             config.storage.keep_entries = kept[random.below(kept.len() as u64) as usize];
-        }
-        let cluster = TemporaryCluster::new(&config, &engine)?;
-        let directory = cluster.directory.path();
-        let unsaved = |error| Failure::failed(format!("cannot save the nodes' settings: {error}"));
-        if is_open(lowered_limits::VARIABLE) {
             let mut limits = Limits::draw_low(&mut random);
             limits.segment_bytes = limits.segment_bytes.min(MAX_SEGMENT_BYTES);
-            lowered_limits::save(directory, &limits).map_err(unsaved)?;
+            config.lowered_limits = Some(LoweredLimits(limits));
         }
-        if is_open(client_threads::VARIABLE) {
-            let count = CLIENT_THREADS[seed as usize % CLIENT_THREADS.len()];
-            client_threads::save(directory, count).map_err(unsaved)?;
+        if is_open(CLIENT_THREADS_VARIABLE) {
+            config.clients.threads = Some(CLIENT_THREADS[seed as usize % CLIENT_THREADS.len()]);
         }
-        Ok(cluster)
+        TemporaryCluster::new(&config, &engine)
     }
 
     pub fn loses_writes(&self) -> bool {

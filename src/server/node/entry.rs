@@ -10,9 +10,7 @@ use crate::file_watch::Rescue;
 use crate::run::{Launch, RunEnd};
 use crate::run_options::RunOptions;
 use crate::{DirectoryLock, LogFile, NodeError, core_choice};
-use kvraft_config::gateway_errors::GatewayErrors;
-use kvraft_config::{LogFormat, NodeConfig, TimeoutMode, steady_clock};
-use kvraft_limits::Limits;
+use kvraft_config::{LogFormat, NodeConfig, steady_clock};
 use kvraft_node_files::sandbox;
 use kvraft_observe::VERSION;
 use kvraft_observe::log::{self, LogContext};
@@ -23,44 +21,9 @@ use kvraft_types::NodeId;
 #[cfg(feature = "otel")]
 const EXPORT_TIMEOUT: std::time::Duration = std::time::Duration::from_millis(500);
 
-/// Options of a node that a program runs through the library.
-pub(super) const LIBRARY: RunOptions = RunOptions {
-    max_version: None,
-    timeouts: TimeoutMode::Fixed,
-    client_memory: None,
-    gateway_errors: GatewayErrors::Etcd35,
-    limits: Limits::DEFAULT,
-    client_threads: Some(0),
-    owns_process: false,
-};
-
-/// Runs the node that `config` describes, with fixed timeouts, until it is asked to stop or fails.
-pub fn run(config: NodeConfig) -> Result<(), NodeError> {
-    run_after(config, LIBRARY, |_| {})
-}
-
-/// Same as [`run`], but first [restricts](sandbox) the calling thread for good.
-pub fn run_in_sandbox(config: NodeConfig) -> Result<(), NodeError> {
-    run_up_to_version(config, None)
-}
-
-/// Same as [`run_in_sandbox`], but keeps the cluster's state machine from rising above
-/// `max_version`.
-pub fn run_up_to_version(config: NodeConfig, max_version: Option<u16>) -> Result<(), NodeError> {
-    run_with(config, RunOptions { max_version, ..LIBRARY })
-}
-
-/// Same as [`run_in_sandbox`], with other options.
-pub fn run_with(config: NodeConfig, options: RunOptions) -> Result<(), NodeError> {
-    run_after(config, options, sandbox::enter)
-}
-
-/// Calls `prepare` once the log is open, and before any other thread starts.
-fn run_after(
-    config: NodeConfig,
-    options: RunOptions,
-    prepare: fn(&NodeConfig),
-) -> Result<(), NodeError> {
+/// Runs the node that `config` describes until it is asked to stop or fails.
+/// [Restricts](sandbox) the calling thread for good.
+pub fn run(config: NodeConfig, options: RunOptions) -> Result<(), NodeError> {
     let _lock = DirectoryLock::take(&config.directory)?;
     steady_clock::follow(&config.directory.join("../.."));
     let rescue = Rescue::prepare(&config).map(Rc::new);
@@ -72,7 +35,8 @@ fn run_after(
         durability = config.durability.as_str(),
         "kvnode {VERSION} is starting"
     );
-    prepare(&config);
+    // The log must be open by now, and no other thread may have started.
+    sandbox::enter(&config);
     if let Some(error) = config.lease_clock_error_millis {
         tracing::info!("lease reads are enabled; clocks may differ by at most {error} ms");
     }
@@ -124,7 +88,6 @@ where
     let filter = filter.unwrap_or_else(|| EnvFilter::new("info"));
     let context = LogContext::of(node);
     let subscriber = log::subscriber(format, filter, context.clone(), writer, false);
-    // A program that uses the library may have its own subscriber, which then receives the log.
     let _ = tracing::subscriber::set_global_default(subscriber);
     super::panic_report::install();
     context

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::rc::Rc;
 
+use super::NodeError;
 use super::client_metrics::ClientMetrics;
 use super::client_threads::{ClientThreads, ReplicaSide, default_count};
 use super::event_loop::log_throttle;
@@ -10,7 +11,6 @@ use super::grpc_backend::GrpcBackend;
 use super::in_flight::ConnectionShare;
 use super::node_parts::{AbortOnDrop, LISTEN_TIMEOUT, NodeParts, spawn};
 use super::read_batcher::ReadBatcher;
-use super::{NodeError, RunOptions};
 use kvraft_config::Address;
 use kvraft_grpc::{
     self as grpc, Backends, GrpcLimits, Identity, MetricsPage, NativeServer, Server,
@@ -34,7 +34,6 @@ impl<C: WireFormat, D: Disk + 'static> EtcdPort<'_, C, D> {
     pub async fn serve(
         self,
         address: SocketAddr,
-        options: &RunOptions,
         is_local: bool,
         tasks: &mut Vec<AbortOnDrop>,
     ) -> Result<(Rc<Server>, Rc<ClientThreads>), NodeError> {
@@ -44,8 +43,9 @@ impl<C: WireFormat, D: Disk + 'static> EtcdPort<'_, C, D> {
         let listener = listener.into_tcp().ok_or_else(no_tcp)?;
         let backends = self.backends();
         let replica = self.replica_side(&backends);
-        let server = Rc::new(self.server(backends, replica.metrics.clone(), options));
-        let count = options.client_threads.unwrap_or_else(|| default_count(self.cores(is_local)));
+        let server = Rc::new(self.server(backends, replica.metrics.clone()));
+        let default = || default_count(self.cores(is_local));
+        let count = node.config.clients.threads.map_or_else(default, usize::from);
         tracing::info!("client threads: {count}");
         let threads = Rc::new(ClientThreads::start(count, node, &server, &self.metrics, replica)?);
 
@@ -111,11 +111,11 @@ impl<C: WireFormat, D: Disk + 'static> EtcdPort<'_, C, D> {
         }
     }
 
-    fn server(&self, backends: Backends, page: MetricsPage, options: &RunOptions) -> Server {
+    fn server(&self, backends: Backends, page: MetricsPage) -> Server {
         let node = self.node;
         let server = Server::new(GrpcLimits::default(), backends, page, node.calls.clone());
         let server = grpc::with_budget(server, node.in_flight.budget.clone());
-        grpc::with_gateway_errors(server, options.gateway_errors)
+        grpc::with_gateway_errors(server, node.config.clients.gateway_errors)
             .with_policy(node.security.origin_policy(&node.config))
             .with_native(self.native.clone())
             .with_access(node.access.clone())

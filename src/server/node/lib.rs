@@ -112,7 +112,7 @@ mod tls;
 pub mod watch_metrics;
 
 pub use client_memory::MIN_CLIENT_MEMORY;
-pub use entry::{run, run_in_sandbox, run_up_to_version, run_with};
+pub use entry::run;
 pub use error::{EXIT_CONFIGURATION, NodeError};
 pub use init::{init, join};
 pub use kvraft_node_files::{DirectoryLock, LockError};

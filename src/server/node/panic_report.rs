@@ -46,7 +46,6 @@ mod tests {
     use nix::sys::resource::setrlimit;
 
     use super::*;
-    use crate::entry::LIBRARY;
     use crate::{NodeError, RunOptions};
     use kvraft_config::NodeConfig;
 
@@ -95,7 +94,8 @@ mod tests {
         let config: NodeConfig = toml::from_str(&format!(
             "cluster_name = 'a'\ncluster = 1\nnode = 1\ndirectory = '{directory}'\n\
              peer = 'unix:/proc/self/cwd/p'\nclient = 'unix:/proc/self/cwd/c'\n\
-             control = 'unix:/proc/self/cwd/o'\nhttp = '127.0.0.1:0'\ngrpc = '127.0.0.1:0'"
+             control = 'unix:/proc/self/cwd/o'\nhttp = '127.0.0.1:0'\ngrpc = '127.0.0.1:0'\n\
+             clients.threads = 2"
         ))
         .unwrap();
         crate::join(&config).unwrap();
@@ -107,8 +107,7 @@ mod tests {
             let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
             runtime.block_on(runtime.spawn(async { panic!("the reason") }))
         });
-        let options = RunOptions { client_threads: Some(2), owns_process: true, ..LIBRARY };
-        let error = crate::run_with(config, options).unwrap_err();
+        let error = crate::run(config, RunOptions::default()).unwrap_err();
         assert!(matches!(&error, NodeError::Panicked(reason) if reason == "the reason"), "{error}");
     }
 }

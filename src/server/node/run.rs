@@ -91,11 +91,11 @@ pub(super) async fn run_node<C: WireFormat>(
     let inspect = parts.inspect.take();
     let inbox = Rc::new(Inbox::<C>::default());
     let disk_waker = DiskWaker::new(inbox.notifier().clone());
-    let budget = new_budget(options.client_memory, options.limits);
+    let budget = new_budget(options.client_memory, config.limits());
     let node = open(config, parts, host.as_ref(), inbox, &disk_waker, budget.clone())?;
     let default_budget = options.client_memory.is_none().then_some(budget);
     let _memory = spawn(follow_memory_limit(node.view.clone(), default_budget, host.is_none()));
-    if options.timeouts == TimeoutMode::Adaptive {
+    if node.config.timeouts == TimeoutMode::Adaptive {
         node.view.replica.borrow_mut().adapt_timeouts();
     }
     if let Some(version) = options.max_version {
@@ -106,7 +106,7 @@ pub(super) async fn run_node<C: WireFormat>(
     let services = host.map(|host| (host.start)(node.handle()));
     let (replica, directory) = (&node.view.replica, &node.config.directory);
     let mut files = FileWatch::new(replica.clone(), directory, rescue, log_file, &node.registry)?;
-    let (servers, http) = serve(&node, services.as_ref(), &mut files.sockets, &options).await?;
+    let (servers, http) = serve(&node, services.as_ref(), &mut files.sockets).await?;
     let _faults = spawn(node.faults.clone().run());
     let _monitor = node.security.credentials.clone().map(|it| spawn(it.monitor()));
     let _inspection = inspect.map(|it| spawn(inspect_core(node.view.clone(), it)));
@@ -139,7 +139,7 @@ pub(super) async fn run_node<C: WireFormat>(
             let ended = ended.map_err(|error| NodeError::Panicked(error.to_string()));
             (ended.and_then(|result| Ok(result?)), None)
         }
-        panic = first_panic(), if options.owns_process => {
+        panic = first_panic() => {
             turns.abort();
             (Err(NodeError::Panicked(panic)), None)
         }

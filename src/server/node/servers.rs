@@ -27,7 +27,7 @@ use super::saved_faults::SavedFaults;
 use super::sender::PEER_LIMITS;
 use super::tls::{NodeSecurity, is_of_local_cluster};
 use super::watch_metrics::WatchMetrics;
-use super::{NodeError, RunOptions, hold};
+use super::{NodeError, hold};
 use kvraft_config::{Address, NodeConfig};
 use kvraft_control::ServedRequests;
 use kvraft_grpc::NativeServer;
@@ -51,7 +51,6 @@ pub async fn serve<C: WireFormat, D: Disk + 'static>(
     node: &NodeParts<C, D>,
     host: Option<&HostServices>,
     kept: &mut Vec<KeptSocket>,
-    options: &RunOptions,
 ) -> Result<(Vec<AbortOnDrop>, HttpServer), NodeError> {
     let mut servers = Vec::new();
     let mut sockets = Vec::new();
@@ -144,7 +143,7 @@ pub async fn serve<C: WireFormat, D: Disk + 'static>(
         let native = native_server(services.clone());
         let port = EtcdPort { node, native, reads, metrics: metrics.clone(), probe: probe.clone() };
         let server;
-        (server, threads) = port.serve(address, options, host.is_none(), &mut servers).await?;
+        (server, threads) = port.serve(address, host.is_none(), &mut servers).await?;
         grpc = Some(server);
     }
     let routes = grpc.clone().map(|server| server as Rc<dyn ExtraRoutes>);

@@ -33,10 +33,6 @@ impl Default for TokenSettings {
 }
 
 impl TokenSettings {
-    pub(super) fn is_default(&self) -> bool {
-        *self == TokenSettings::default()
-    }
-
     pub(super) fn validate(&self) -> Result<(), String> {
         if !TTL_SECONDS.contains(&self.ttl_seconds) {
             let (ttl, max) = (self.ttl_seconds, TTL_SECONDS.end());
@@ -76,10 +72,6 @@ impl Default for AuditSettings {
 }
 
 impl AuditSettings {
-    pub(super) fn is_default(&self) -> bool {
-        *self == AuditSettings::default()
-    }
-
     pub(super) fn validate(&self) -> Result<(), String> {
         if self.file_bytes < MIN_AUDIT_FILE_BYTES {
             let bytes = self.file_bytes;
@@ -119,10 +111,6 @@ pub struct UserLimits {
 }
 
 impl LimitSettings {
-    pub(super) fn is_default(&self) -> bool {
-        *self == LimitSettings::default()
-    }
-
     /// Returns the limits of `user`, if there are any.
     pub fn of(&self, user: &str) -> Option<UserLimits> {
         let default = (user != ROOT_USER).then_some(&self.default);

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 
 use super::access::{AuditSettings, LimitSettings, TokenSettings, validate_path};
+use super::gateway_errors::GatewayErrors;
 use super::peer_urls::{ip, is_name};
 
 /// The section `[clients]` of `cluster.toml` and `node.toml`.
@@ -13,33 +14,31 @@ use super::peer_urls::{ip, is_name};
 pub struct Clients {
     /// Maximum number of open connections to the etcd API. `None` derives it from the limit on file
     /// descriptors, up to 32768.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub max_connections: Option<u32>,
+    /// Number of threads that serve the etcd API. `None` derives it from the node's cores.
+    pub threads: Option<u16>,
+    pub gateway_errors: GatewayErrors,
     /// Approximate interval between progress notifications on an idle etcd watch that asked for
     /// them.
     pub watch_progress_millis: u64,
     /// Origins of the web pages that may send requests, such as `http://localhost:3000`.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub allowed_origins: Vec<String>,
     /// Host names that HTTP requests may name, besides `localhost` and IP addresses.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub allowed_hosts: Vec<String>,
     /// Users of this machine, by name or number, who may use a local cluster like its owner.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub allowed_local_users: Vec<String>,
     /// File with the token that requests for `/metrics` must send.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub metrics_token_file: Option<PathBuf>,
-    #[serde(skip_serializing_if = "TokenSettings::is_default")]
     pub tokens: TokenSettings,
-    #[serde(skip_serializing_if = "AuditSettings::is_default")]
     pub audit: AuditSettings,
-    #[serde(skip_serializing_if = "LimitSettings::is_default")]
     pub limits: LimitSettings,
 }
 
 /// Entry of `allowed_local_users` that admits every connection.
 pub const EVERY_LOCAL_USER: &str = "*";
+
+/// Maximum of `threads`.
+pub const MAX_THREADS: u16 = 64;
 
 /// Minimum of `watch_progress_millis`, the same as etcd's.
 const MIN_PROGRESS_MILLIS: u64 = 100;
@@ -48,6 +47,8 @@ impl Default for Clients {
     fn default() -> Clients {
         Clients {
             max_connections: None,
+            threads: None,
+            gateway_errors: GatewayErrors::default(),
             watch_progress_millis: 600_000,
             allowed_origins: Vec::new(),
             allowed_hosts: Vec::new(),
@@ -61,14 +62,12 @@ impl Default for Clients {
 }
 
 impl Clients {
-    /// True if the section may be left out of a file.
-    pub fn is_default(&self) -> bool {
-        *self == Clients::default()
-    }
-
     pub(super) fn validate(&self) -> Result<(), String> {
         if self.max_connections == Some(0) {
             return Err("`max_connections` is 0: no client could ever connect".into());
+        }
+        if let Some(threads) = self.threads.filter(|threads| *threads > MAX_THREADS) {
+            return Err(format!("`threads` is {threads}: it must be at most {MAX_THREADS}"));
         }
         if self.watch_progress_millis < MIN_PROGRESS_MILLIS {
             return Err(format!(
@@ -118,6 +117,8 @@ mod tests {
             UserLimits { requests_per_second: Some(1), bytes_per_second: Some(2), watches: None };
         let custom = Clients {
             max_connections: Some(7),
+            threads: Some(0),
+            gateway_errors: GatewayErrors::Etcd36,
             watch_progress_millis: 5000,
             allowed_origins: vec!["http://[::1]:3000".into(), "https://app.example/".into()],
             allowed_hosts: vec!["kv.example".into()],
@@ -144,6 +145,7 @@ mod tests {
             assert!(clients.validate().unwrap_err().contains("allowed_origins"), "{origin}");
         }
         for (setting, why) in [
+            ("threads = 65", "at most 64"),
             ("tokens.ttl_seconds = 0", "from 1 to"),
             ("tokens.jwt_key = 'key.pem'", "absolute path"),
             ("metrics_token_file = 'token'", "absolute path"),

@@ -11,9 +11,11 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::file::{ConfigError, read_toml};
+use super::file::{ConfigError, parse_toml, read_text};
+use super::settings::migration::SideFiles;
 use super::{
-    ClusterName, Durability, LogFormat, NodeSettings, SlowMotion, Storage, TlsSettings, Transport,
+    ClusterName, Durability, LogFormat, LoweredLimits, NodeSettings, RequestSettings, SlowMotion,
+    Storage, TimeoutMode, TlsSettings, Transport,
 };
 use kvraft_consensus::{Algorithm, FaultModel};
 use kvraft_types::{ClusterId, NodeId};
@@ -34,7 +36,7 @@ pub struct ClusterConfig {
     /// Initial number of nodes. They are numbered from 1.
     pub nodes: u32,
     /// Consensus algorithm. It never changes.
-    #[serde(default, skip_serializing_if = "Algorithm::is_default")]
+    #[serde(default)]
     pub consensus: Algorithm,
     #[serde(default)]
     pub transport: Transport,
@@ -50,11 +52,16 @@ pub struct ClusterConfig {
     #[serde(default)]
     pub log_format: LogFormat,
     #[serde(default)]
+    pub timeouts: TimeoutMode,
+    pub lowered_limits: Option<LoweredLimits>,
+    #[serde(default)]
     pub timings: Timings,
     #[serde(default)]
     pub storage: Storage,
     #[serde(default)]
     pub clients: super::clients::Clients,
+    #[serde(default)]
+    pub requests: RequestSettings,
     #[serde(default)]
     pub tls: TlsSettings,
     #[serde(default)]
@@ -172,9 +179,12 @@ impl ClusterConfig {
             protected: false,
             record: false,
             log_format: LogFormat::default(),
+            timeouts: TimeoutMode::default(),
+            lowered_limits: None,
             timings: Timings::default(),
             storage: Storage::default(),
             clients: super::clients::Clients::default(),
+            requests: RequestSettings::default(),
             tls: TlsSettings::default(),
             supervisor: Supervision::default(),
             node: BTreeMap::new(),
@@ -189,8 +199,10 @@ impl ClusterConfig {
 
     /// Reads and checks the file at `path`.
     pub fn read(path: &Path) -> Result<ClusterConfig, ConfigError> {
-        let config: ClusterConfig =
-            read_toml(path).map_err(|error| version::with_version_hint(path, error))?;
+        let side_files = SideFiles::beside(path)?;
+        let text = read_text(path)?;
+        let config = parse_toml(path, &text).map_err(|it| version::with_version_hint(path, it))?;
+        let config = side_files.complete(config, &text)?;
         config.validate().map_err(|message| ConfigError::wrong(path, message))?;
         Ok(config)
     }
@@ -222,6 +234,7 @@ impl ClusterConfig {
         self.validate_byzantine()?;
         self.timings.slow.validate()?;
         self.clients.validate()?;
+        self.requests.validate(self.consensus)?;
         let supervisor = &self.supervisor;
         if supervisor.crash_loop_deaths == 0 {
             return Err("`crash_loop_deaths` is 0: no node could ever be restarted".into());
@@ -277,19 +290,10 @@ impl ClusterConfig {
     }
 }
 
-#[doc(hidden)]
-impl ClusterConfig {
-    #[deprecated(note = "renamed to `node_settings`")]
-    pub fn tuned(&self, node: NodeId) -> NodeSettings {
-        self.node_settings(node)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::TlsMode;
-    use crate::file::parse_toml;
     use crate::quota::Quota;
 
     fn config() -> ClusterConfig {
@@ -303,6 +307,9 @@ mod tests {
         config.durability = Durability::FsyncDropUnsynced;
         config.timings.lease_clock_error_millis = Some(7);
         config.log_format = LogFormat::Json;
+        config.timeouts = TimeoutMode::Fixed;
+        config.lowered_limits = Some(LoweredLimits("calls=256".parse().unwrap()));
+        config.requests.max_txn_ops = 1000;
         config.storage.quota = Quota::Off;
         config.tls = TlsSettings { mode: TlsMode::Prefer, client_certificates: false };
         let own = Override { heartbeat_millis: Some(20), ..Override::default() };

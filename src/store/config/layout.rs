@@ -12,9 +12,6 @@
 //!     ├── public-keys.toml       with `bft`: the nodes' public keys
 //!     ├── evidence/              with `bft`: proof against each node that has lied
 //!     ├── ports.toml             ports that the user chose, if any
-//!     ├── fixed-timeouts         present if the nodes do not adapt their timeouts
-//!     ├── requests.toml          present if the limits on requests are not the defaults
-//!     ├── gateway-errors-3.6     present if the nodes send the JSON errors of etcd 3.6
 //!     ├── former-places          former paths of this directory, if it was moved
 //!     ├── supervisor.json        state of the supervisor: what runs
 //!     ├── supervisor.sock        control socket of the cluster

@@ -15,11 +15,4 @@ pub enum LogFormat {
     Json,
 }
 
-impl LogFormat {
-    /// True for the default format.
-    pub fn is_text(&self) -> bool {
-        *self == LogFormat::Text
-    }
-}
-
 impl_words!(LogFormat: Text = "text", Json = "json");

@@ -1,21 +1,24 @@
-//! Lowered limits with which the nodes of a temporary cluster start.
+//! The setting `lowered_limits`, with which tests reach the limits of a node.
 
-use std::io;
-use std::path::Path;
+use serde::{Deserialize, Serialize};
 
-use crate::replace_file;
 use kvraft_limits::Limits;
 
-/// Environment variable from which `kvnode` takes its limits.
-pub const VARIABLE: &str = "KVRAFT_LIMITS";
+/// Written as the limits that are below their defaults: `calls=256,watches=256`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct LoweredLimits(pub Limits);
 
-const FILE: &str = "limits";
+impl TryFrom<String> for LoweredLimits {
+    type Error = String;
 
-/// Returns the value of [`VARIABLE`] for the cluster in a directory, if it has one of its own.
-pub fn of_cluster(cluster_directory: &Path) -> Option<String> {
-    std::fs::read_to_string(cluster_directory.join(FILE)).ok()
+    fn try_from(text: String) -> Result<LoweredLimits, String> {
+        text.parse().map(LoweredLimits)
+    }
 }
 
-pub fn save(cluster_directory: &Path, limits: &Limits) -> io::Result<()> {
-    replace_file(&cluster_directory.join(FILE), limits.to_string().as_bytes())
+impl From<LoweredLimits> for String {
+    fn from(limits: LoweredLimits) -> String {
+        limits.0.to_string()
+    }
 }

@@ -13,9 +13,13 @@ use super::cluster::version;
 use super::file::{ConfigError, read_toml};
 use super::quota::Quota;
 use super::retention::Retention;
+use super::settings::migration;
 use super::storage::{Durability, KEEP_BYTES, Storage};
-use super::{Address, LogFormat, NodeSettings, NodeTls};
+use super::{
+    Address, LogFormat, LoweredLimits, NodeSettings, NodeTls, RequestSettings, TimeoutMode,
+};
 use kvraft_consensus::Algorithm;
+use kvraft_limits::Limits;
 use kvraft_types::{ClusterId, NodeId};
 
 /// The contents of `node.toml`.
@@ -27,7 +31,7 @@ pub struct NodeConfig {
     pub cluster: ClusterId,
     pub node: NodeId,
     /// Consensus algorithm. With `bft`, the node's directory must contain its keys.
-    #[serde(default, skip_serializing_if = "Algorithm::is_default")]
+    #[serde(default)]
     pub consensus: Algorithm,
     /// The node's own directory, which contains `log/`, `record/` and `node.log`.
     pub directory: PathBuf,
@@ -53,7 +57,7 @@ pub struct NodeConfig {
     #[serde(default = "default_heartbeat")]
     pub heartbeat_millis: u64,
     /// Delay added to each message to another node, in slow motion.
-    #[serde(default, skip_serializing_if = "is_zero")]
+    #[serde(default)]
     pub link_delay_millis: u64,
     /// Enables lease reads. The value is the maximum clock error between two nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -67,27 +71,29 @@ pub struct NodeConfig {
     /// Number of entries kept from before a snapshot, for followers that are only slightly behind.
     #[serde(default = "default_keep")]
     pub keep_entries: u64,
-    /// Maximum size of these entries, or the size of the snapshot if that is larger. The default is
-    /// not written to the file, so that older released versions can read it.
-    #[serde(default = "default_keep_bytes", skip_serializing_if = "is_default_keep_bytes")]
+    /// Maximum size of these entries, or the size of the snapshot if that is larger.
+    #[serde(default = "default_keep_bytes")]
     pub keep_bytes: u64,
-    /// Amount of key history to keep: a number of revisions, a time, both, or all. The default is
-    /// not written to the file either.
-    #[serde(default, skip_serializing_if = "Retention::is_default")]
+    /// Amount of key history to keep: a number of revisions, a time, both, or all.
+    #[serde(default)]
     pub history: Retention,
     /// Maximum amount of stored data: a size, or `off`.
     #[serde(default)]
     pub quota: Quota,
     /// If true, the node records the inputs of its core, for `kvctl replay`.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[serde(default)]
     pub record: bool,
     /// Format of `node.log`.
-    #[serde(default, skip_serializing_if = "LogFormat::is_text")]
+    #[serde(default)]
     pub log_format: LogFormat,
-    /// Limits and settings for clients. The defaults are not written to the file, so that older
-    /// released versions can read it.
-    #[serde(default, skip_serializing_if = "super::clients::Clients::is_default")]
+    #[serde(default)]
+    pub timeouts: TimeoutMode,
+    pub lowered_limits: Option<LoweredLimits>,
+    /// Limits and settings for clients.
+    #[serde(default)]
     pub clients: super::clients::Clients,
+    #[serde(default)]
+    pub requests: RequestSettings,
     /// TLS on the node's TCP sockets. `None` turns it off.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<NodeTls>,
@@ -130,7 +136,14 @@ impl NodeConfig {
             return Err(format!("[join]: `{key}` is not a node ID: nodes are numbered from 1"));
         }
         self.clients.validate()?;
+        self.requests.validate(self.consensus)?;
         self.settings().validate()
+    }
+
+    pub fn limits(&self) -> Limits {
+        let RequestSettings { max_txn_ops, max_request_bytes } = self.requests;
+        let lowered = self.lowered_limits.map_or(Limits::DEFAULT, |lowered| lowered.0);
+        Limits { max_txn_ops, max_request_bytes, ..lowered }
     }
 
     /// Returns the addresses of nodes that may be missing from the log.
@@ -159,7 +172,7 @@ impl NodeConfig {
 
     /// Returns the file's text, with a comment that explains it.
     pub fn to_commented_toml(&self) -> Result<String, toml::ser::Error> {
-        let rest = toml::to_string(self)?;
+        let rest = migration::without_new_defaults(&toml::to_string(self)?);
         Ok(format!(
             "{}# Settings of this node. The supervisor generates this file from\n\
              # cluster.toml: edit that file instead. Overrides for an initial member go under\n\
@@ -182,10 +195,6 @@ fn default_heartbeat() -> u64 {
     50
 }
 
-fn is_zero(number: &u64) -> bool {
-    *number == 0
-}
-
 fn default_segment() -> u64 {
     Storage::default().segment_bytes
 }
@@ -200,27 +209,4 @@ fn default_keep() -> u64 {
 
 fn default_keep_bytes() -> u64 {
     KEEP_BYTES
-}
-
-fn is_default_keep_bytes(bytes: &u64) -> bool {
-    *bytes == KEEP_BYTES
-}
-
-impl NodeSettings {
-    /// Copies these settings into a node's configuration.
-    #[deprecated(note = "the supervisor builds a node's configuration itself")]
-    pub fn apply_to(&self, config: &mut NodeConfig) {
-        config.durability = self.durability;
-        config.election_timeout_min_millis = self.election_timeout_min_millis;
-        config.election_timeout_max_millis = self.election_timeout_max_millis;
-        config.heartbeat_millis = self.heartbeat_millis;
-        config.link_delay_millis = self.link_delay_millis;
-        config.lease_clock_error_millis = self.lease_clock_error_millis;
-        config.segment_bytes = self.segment_bytes;
-        config.snapshot_log_bytes = self.snapshot_log_bytes;
-        config.keep_entries = self.keep_entries;
-        config.keep_bytes = self.keep_bytes;
-        config.history = self.history;
-        config.quota = self.quota;
-    }
 }

@@ -59,7 +59,6 @@ impl PeerUrls {
 
     /// Appends the places of `other` that are new, unless they exceed the limit. The result is not
     /// for the log: its text does not read back if the path of a socket has a space.
-    #[doc(hidden)]
     pub fn followed_by(&self, other: &PeerUrls) -> Option<PeerUrls> {
         let new = other.iter().filter(|url| self.iter().all(|own| own.place != url.place));
         let all = PeerUrls(self.iter().chain(new).cloned().collect());

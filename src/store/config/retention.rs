@@ -111,7 +111,7 @@ impl Retention {
     }
 }
 
-/// Writes a time in its largest whole unit, which every release can parse.
+/// Writes a time in its largest whole unit.
 fn write_time(f: &mut fmt::Formatter<'_>, time: Duration) -> fmt::Result {
     let millis = time.as_millis().max(1);
     let units = [(3_600_000, "h"), (60_000, "m"), (1_000, "s")];

@@ -27,6 +27,10 @@ fn other_value(cluster: &TestCluster, key: &str, value: &Value) -> String {
         ("durability", _) => "fsync-drop-unsynced".to_owned(),
         ("log_format", _) => "json".to_owned(),
         ("history" | "level", _) => "all".to_owned(),
+        ("timeouts", _) => "fixed".to_owned(),
+        ("lowered_limits", _) => "calls=256".to_owned(),
+        ("threads", _) => "2".to_owned(),
+        ("gateway_errors", _) => "3.6".to_owned(),
         ("quota", _) => "1GiB".to_owned(),
         ("allowed_origins", _) => "http://localhost:3000".to_owned(),
         ("allowed_hosts", _) => "kv.example".to_owned(),
@@ -34,11 +38,9 @@ fn other_value(cluster: &TestCluster, key: &str, value: &Value) -> String {
     }
 }
 
-/// Returns what a node got at its start: its file and its variables.
-fn start_of(cluster: &TestCluster, node: u64) -> [Vec<u8>; 2] {
-    let pid = &cluster.status()["nodes"][node as usize - 1]["pid"];
-    let file = fs::read(cluster.node_directory(node).join("node.toml")).unwrap();
-    [file, fs::read(format!("/proc/{pid}/environ")).unwrap()]
+/// Returns the settings that a node got at its start.
+fn start_of(cluster: &TestCluster, node: u64) -> String {
+    fs::read_to_string(cluster.node_directory(node).join("node.toml")).unwrap()
 }
 
 #[test]
@@ -75,7 +77,7 @@ fn a_setting_reaches_all_nodes_while_clients_write() {
     cluster.ok("config set quota=3GiB");
     cluster.ok("cluster restart");
     for node in 1..=3 {
-        assert!(String::from_utf8_lossy(&start_of(&cluster, node)[0]).contains("3GiB"));
+        assert!(start_of(&cluster, node).contains("3GiB"));
     }
     let before = count();
     wait_until("the import continues", || count() > before);

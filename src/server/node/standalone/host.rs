@@ -89,6 +89,7 @@ impl Host {
                 }
             })?;
         let mut config = read_settings(options.settings.as_deref()).map_err(HostError::Refused)?;
+        options.flags.apply_to(&mut config).map_err(HostError::Refused)?;
         // Nodes that share a machine differ in their port for peers, and the others follow it.
         let peer_port = options.peer_port.unwrap_or(own.port());
         let client_port =
@@ -332,7 +333,20 @@ mod tests {
     fn the_sandbox_hides_the_neighbours_of_the_data() {
         let parent = tempfile::tempdir().unwrap();
         let peers = PeerSource::List("127.0.0.1".to_owned());
-        let options = HostOptions::new(peers, parent.path().join("data"), Security::Insecure);
+        let options = HostOptions {
+            peers,
+            data: parent.path().join("data"),
+            security: Security::Insecure,
+            host: None,
+            cluster_file: None,
+            listen: None,
+            peer_port: None,
+            client_port: None,
+            http_port: None,
+            advertise_client: None,
+            settings: None,
+            flags: Default::default(),
+        };
         let paths = Host::prepare(options).unwrap().readable_paths();
         assert_eq!(paths, [parent.path().join("data.cluster")]);
     }
@@ -347,7 +361,10 @@ mod tests {
         let config = read("heartbeat_millis = 200\n[clients]\nmax_connections = 7").unwrap();
         assert_eq!((config.heartbeat_millis, config.election_timeout_min_millis), (200, 1000));
         assert_eq!(config.clients.max_connections, Some(7));
+        let config = read("timeouts = 'fixed'\nrequests.max_txn_ops = 512").unwrap();
+        assert_eq!((config.timeouts.as_str(), config.limits().max_txn_ops), ("fixed", 512));
         for (text, why) in [
+            ("requests.max_txn_ops = 0", "at least 3"),
             ("node = 2", "`node` cannot be set here"),
             ("hartbeat_millis = 1", "hartbeat_millis"),
             ("heartbeat_millis = 5000", "heartbeat"),

@@ -18,7 +18,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tokio::task::LocalSet;
 
-use super::entry::{LIBRARY, install_log};
+use super::entry::install_log;
 use super::run::{Launch, RunEnd};
 use super::run_options::RunOptions;
 use super::{NodeError, core_choice};
@@ -38,13 +38,7 @@ pub use error::HostError;
 pub use options::{HostOptions, Security};
 
 /// Runs the node until it is asked to stop or fails. Restricts the calling thread for good.
-pub fn run(options: HostOptions) -> Result<(), HostError> {
-    let HostOptions { max_version, timeouts, .. } = options;
-    run_with(options, RunOptions { max_version, timeouts, ..LIBRARY })
-}
-
-/// Same as [`run`], with all options of `kvnode run`.
-pub fn run_with(options: HostOptions, run_options: RunOptions) -> Result<(), HostError> {
+pub fn run(options: HostOptions, run_options: RunOptions) -> Result<(), HostError> {
     let host = Rc::new(Host::prepare(options)?);
     let context = install_log(host.config.log_format, NodeId(0), std::io::stderr);
     tracing::info!(host = %host.own,

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::path::PathBuf;
 
-use kvraft_config::TimeoutMode;
+use kvraft_config::node_flags::NodeFlags;
 use kvraft_discovery::PeerSource;
 
 /// Protection of a node's ports.
@@ -17,7 +17,6 @@ pub enum Security {
 
 /// Options of `kvnode run --peers`, whose help describes them.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct HostOptions {
     pub peers: PeerSource,
     pub data: PathBuf,
@@ -30,28 +29,5 @@ pub struct HostOptions {
     pub http_port: Option<u16>,
     pub advertise_client: Option<String>,
     pub settings: Option<PathBuf>,
-    pub max_version: Option<u16>,
-    /// Fixed by default, unlike in `kvnode`.
-    pub timeouts: TimeoutMode,
-}
-
-impl HostOptions {
-    /// Returns the default options.
-    pub fn new(peers: PeerSource, data: PathBuf, security: Security) -> HostOptions {
-        HostOptions {
-            peers,
-            data,
-            security,
-            host: None,
-            cluster_file: None,
-            listen: None,
-            peer_port: None,
-            client_port: None,
-            http_port: None,
-            advertise_client: None,
-            settings: None,
-            max_version: None,
-            timeouts: TimeoutMode::Fixed,
-        }
-    }
+    pub flags: NodeFlags,
 }

@@ -1,6 +1,6 @@
 //! Checks of the settings of a cluster whose nodes may lie.
 
-use super::ClusterConfig;
+use super::{ClusterConfig, TimeoutMode};
 
 impl ClusterConfig {
     pub(super) fn validate_byzantine(&self) -> Result<(), String> {
@@ -16,6 +16,9 @@ impl ClusterConfig {
         }
         if self.timings.lease_clock_error_millis.is_some() {
             return Err("`lease_clock_error_millis` needs a leader, which only Raft has".into());
+        }
+        if self.timeouts == TimeoutMode::Fixed {
+            return Err("`timeouts` does not apply to bft, whose timeouts always adapt".into());
         }
         match self.node.iter().find(|(_, own)| own.snapshot_log_bytes.is_some()) {
             Some((node, _)) => Err(format!(
@@ -38,10 +41,9 @@ mod tests {
     }
 
     #[test]
-    fn only_a_byzantine_cluster_names_its_algorithm_in_the_file() {
+    fn the_file_names_the_algorithm() {
         let (config, path) = (config(4), "cluster.toml".as_ref());
         assert_eq!(parse_toml::<ClusterConfig>(path, &config.to_commented_toml()).unwrap(), config);
-        assert!(!ClusterConfig::new(config.name, 4).to_commented_toml().contains("consensus ="));
     }
 
     #[test]

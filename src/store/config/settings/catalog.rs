@@ -57,6 +57,13 @@ pub static SETTINGS: &[Setting] = &[
         "Format of the logs: `text`, or `json` with one object per line. The supervisor's own log \
          changes at its next start.",
     ),
+    Setting::new(
+        "timeouts",
+        "`adaptive`: election timeouts grow while links or disks are slow, and a slow leader hands \
+         over. `fixed` turns both off.",
+    ),
+    Setting::new("lowered_limits", "Lower limits of each node, with which tests reach them.")
+        .optional("\"calls=256\""),
     Setting::new("timings.slow", "Slow motion: multiplies the other timings, by 1 to 50."),
     Setting::new(
         "timings.election_timeout_min_millis",
@@ -103,6 +110,17 @@ pub static SETTINGS: &[Setting] = &[
          determines it, up to 32768.",
     )
     .optional("10000"),
+    Setting::new(
+        "clients.threads",
+        "Number of threads with which each node serves etcd's API. By default, it follows the \
+         node's cores.",
+    )
+    .optional("4"),
+    Setting::new(
+        "clients.gateway_errors",
+        "Version of etcd whose errors the JSON gateway sends: `3.5`, or `3.6`, which has dropped \
+         fields that older clients read.",
+    ),
     Setting::new(
         "clients.watch_progress_millis",
         "Interval between progress notifications on idle watches that request them. Kubernetes \

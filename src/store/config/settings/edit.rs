@@ -5,14 +5,13 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
-use serde::de::DeserializeOwned;
 use serde_json::Value as Json;
 use toml_edit::{Array, DocumentMut, Item, Key, Table, TableLike, Value};
 
+use super::migration::SideFiles;
 use super::{SETTINGS, Setting};
 use crate::file::{edit_distance, read_text};
 use crate::quota::Quota;
-use crate::requests::RequestSettings;
 use crate::{ClusterConfig, ConfigError, LockedFile, SlowMotion, replace_file};
 use kvraft_text::units::{parse_duration, parse_size};
 
@@ -63,6 +62,11 @@ impl Edit {
         String::from_iter(section) + self.setting.name()
     }
 
+    /// False if it restores the default.
+    pub fn has_value(&self) -> bool {
+        self.value.is_some()
+    }
+
     /// Returns `config` with this change. It does not compare the settings with each other.
     pub fn apply(&self, config: &ClusterConfig) -> Result<ClusterConfig, EditError> {
         let mut document = config.to_commented_toml().parse().map_err(invalid)?;
@@ -70,35 +74,7 @@ impl Edit {
         from_document(&document)
     }
 
-    /// Returns `requests` with those of the changes that concern them.
-    pub fn apply_to_requests(
-        edits: &[Edit],
-        requests: RequestSettings,
-        config: &ClusterConfig,
-    ) -> Result<RequestSettings, EditError> {
-        let mut document: DocumentMut =
-            toml::to_string(&requests).map_err(invalid)?.parse().map_err(invalid)?;
-        for edit in edits.iter().filter(|edit| edit.is_of_requests()) {
-            let name = edit.setting.name();
-            match &edit.value {
-                Some(value) => document[name] = Item::Value(value.clone()),
-                None => _ = document.remove(name),
-            }
-        }
-        let changed: RequestSettings = from_document(&document)?;
-        changed.validate(config.consensus).map_err(invalid)?;
-        Ok(changed)
-    }
-
-    /// With the section of a node or a user, such a key is an error in `cluster.toml`.
-    fn is_of_requests(&self) -> bool {
-        self.setting.limits_requests() && self.key() == self.setting.key
-    }
-
-    fn write(&self, document: &mut DocumentMut) -> Result<(), EditError> {
-        if self.is_of_requests() {
-            return Ok(());
-        }
+    pub(super) fn write(&self, document: &mut DocumentMut) -> Result<(), EditError> {
         let mut table: &mut dyn TableLike = document.as_table_mut();
         for part in &self.section {
             let mut new = Table::new();
@@ -185,7 +161,7 @@ fn parse_value(setting: &Setting, text: &str) -> Value {
     }
 }
 
-fn from_document<T: DeserializeOwned>(document: &DocumentMut) -> Result<T, EditError> {
+fn from_document(document: &DocumentMut) -> Result<ClusterConfig, EditError> {
     toml::from_str(&document.to_string()).map_err(|error| invalid(error.message()))
 }
 
@@ -197,6 +173,9 @@ fn invalid(why: impl fmt::Display) -> EditError {
 pub struct EditedFile {
     path: PathBuf,
     document: DocumentMut,
+    side_files: SideFiles,
+    /// True if `document` has got the values of the side files.
+    replaces_side_files: bool,
     /// Keeps two commands from losing each other's changes.
     _lock: LockedFile,
 }
@@ -207,22 +186,41 @@ impl EditedFile {
         let unwritable = |source| ConfigError::Unwritable { path: path.to_owned(), source };
         let lock = File::create(path.with_extension("toml.lock")).map_err(unwritable)?;
         lock.lock().map_err(unwritable)?;
+        let side_files = SideFiles::beside(path)?;
         let text = read_text(path)?;
         crate::parse_toml::<toml::Table>(path, &text)?;
         let document = text.parse().map_err(|why| ConfigError::wrong(path, format!("{why}")))?;
-        Ok(EditedFile { path: path.to_owned(), document, _lock: LockedFile(lock) })
+        Ok(EditedFile {
+            path: path.to_owned(),
+            document,
+            side_files,
+            replaces_side_files: false,
+            _lock: LockedFile(lock),
+        })
     }
 
     /// Applies `edits`, and returns the settings that result.
     pub fn change(&mut self, edits: &[Edit]) -> Result<ClusterConfig, EditError> {
+        // Other edits leave the file readable for a supervisor that needs the side files.
+        if edits.iter().any(|edit| edit.setting.is_new()) {
+            self.absorb_side_files()?;
+        }
         edits.iter().try_for_each(|edit| edit.write(&mut self.document))?;
-        let config: ClusterConfig = from_document(&self.document)?;
+        let mut complete = self.document.clone();
+        self.side_files.add_to(&mut complete)?;
+        let config = from_document(&complete)?;
         config.validate().map_err(invalid)?;
         Ok(config)
     }
 
+    pub(super) fn absorb_side_files(&mut self) -> Result<(), EditError> {
+        self.replaces_side_files = true;
+        self.side_files.add_to(&mut self.document)
+    }
+
     pub fn save(self) -> Result<(), ConfigError> {
         replace_file(&self.path, self.document.to_string().as_bytes())
-            .map_err(|source| ConfigError::Unwritable { path: self.path.clone(), source })
+            .map_err(|source| ConfigError::Unwritable { path: self.path.clone(), source })?;
+        if self.replaces_side_files { self.side_files.remove() } else { Ok(()) }
     }
 }

@@ -5,14 +5,14 @@
 
 mod catalog;
 mod edit;
+pub mod migration;
 mod new_file;
 
 #[cfg(test)]
 mod tests;
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
-use crate::requests::RequestSettings;
 use crate::{ClusterConfig, ClusterName};
 pub use catalog::SETTINGS;
 pub use edit::{Edit, EditError, EditedFile};
@@ -68,12 +68,7 @@ impl Setting {
             return Value::Null;
         }
         let config = ClusterConfig::new(ClusterName::default(), 1);
-        self.value_in(&all_values(&config, RequestSettings::default()))
-    }
-
-    /// True if it is part of [`RequestSettings`], and so not of `cluster.toml`.
-    pub fn limits_requests(&self) -> bool {
-        self.section() == "requests"
+        self.value_in(&all_values(&config))
     }
 
     /// Returns the setting with this name, which may lack its unit. No two have the same.
@@ -91,8 +86,8 @@ impl Setting {
 }
 
 /// Returns every setting, and then the values for single users and nodes.
-pub fn current(config: &ClusterConfig, requests: RequestSettings) -> Vec<Current> {
-    let values = all_values(config, requests);
+pub fn current(config: &ClusterConfig) -> Vec<Current> {
+    let values = all_values(config);
     let common = SETTINGS.iter().map(|setting| Current {
         key: setting.key.to_owned(),
         setting,
@@ -123,18 +118,8 @@ fn own_sections(values: &Value) -> Vec<(String, &Value)> {
     sections
 }
 
-/// Includes the defaults that serialisation leaves out for the sake of older releases.
-fn all_values(config: &ClusterConfig, requests: RequestSettings) -> Value {
-    let mut values = serde_json::to_value(config).unwrap_or_default();
-    let clients = &config.clients;
-    values["requests"] = json!(requests);
-    values["consensus"] = json!(config.consensus);
-    values["clients"]["allowed_origins"] = json!(clients.allowed_origins);
-    values["clients"]["allowed_hosts"] = json!(clients.allowed_hosts);
-    values["clients"]["allowed_local_users"] = json!(clients.allowed_local_users);
-    values["clients"]["tokens"] = serde_json::to_value(&clients.tokens).unwrap_or_default();
-    values["clients"]["audit"] = json!(clients.audit);
-    values
+fn all_values(config: &ClusterConfig) -> Value {
+    serde_json::to_value(config).unwrap_or_default()
 }
 
 /// Returns a value as the file spells it.

@@ -21,17 +21,14 @@ impl ClusterConfig {
 }
 
 fn text(config: &ClusterConfig) -> String {
-    let values = all_values(config, Default::default());
+    let values = all_values(config);
     let mut text = format!(
         "# Settings of a kvraft cluster. `kvctl config` shows them, and `kvctl config set` changes \
          them.\n{}",
         version::comment()
     );
-    // Some released versions refuse this key, so a file for Raft omits it.
-    let is_raft = |it: &Setting| it.key == "consensus" && config.consensus.is_default();
     let mut section = "";
-    for setting in SETTINGS.iter().filter(|setting| !is_raft(setting) && !setting.limits_requests())
-    {
+    for setting in SETTINGS {
         if setting.section() != section {
             section = setting.section();
             text += &format!("\n[{section}]\n");

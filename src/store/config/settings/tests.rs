@@ -37,24 +37,20 @@ fn the_catalog_has_exactly_the_fields_of_the_types() {
         };
         sections.extend(names.split('`').skip(1).step_by(2).map(|it| format!("{section}{it}.")));
     }
-    let keys = SETTINGS
-        .iter()
-        .filter(|setting| !setting.limits_requests())
-        .map(|setting| setting.key)
-        .chain(["node", "clients.limits.users"]);
+    let keys = SETTINGS.iter().map(|setting| setting.key).chain(["node", "clients.limits.users"]);
     assert_eq!(fields, keys.map(str::to_owned).collect());
     assert_eq!(BTreeSet::from_iter(SETTINGS.iter().map(Setting::name)).len(), SETTINGS.len());
 }
 
 #[test]
 fn every_example_is_valid_and_no_other_setting_lacks_a_value() {
-    for Current { setting, value, .. } in current(&config(), Default::default()) {
+    for Current { setting, value, .. } in current(&config()) {
         assert_eq!(value.is_null(), setting.example.is_some(), "{}", setting.key);
         let Some(example) = setting.example else { continue };
         let edit: Edit = format!("{}={example}", setting.key).parse().unwrap();
         let changed = edit.apply(&config()).unwrap();
         assert_eq!(changed.validate(), Ok(()));
-        assert_eq!(as_toml(&setting.value_in(&all_values(&changed, Default::default()))), example);
+        assert_eq!(as_toml(&setting.value_in(&all_values(&changed))), example);
     }
 }
 
@@ -84,17 +80,16 @@ fn values_need_no_quotes_or_brackets() {
     ] {
         let edit: Edit = edit.parse().unwrap();
         assert_eq!(edit.key(), key);
-        let all = current(&edit.apply(&config()).unwrap(), Default::default());
+        let all = current(&edit.apply(&config()).unwrap());
         assert_eq!(as_toml(&all.iter().find(|it| it.key == key).unwrap().value), expected);
     }
 }
 
 #[test]
-fn the_limits_on_requests_are_checked_and_stay_out_of_cluster_toml() {
+fn the_limits_on_requests_are_checked() {
     let apply = |text: &str, config: &ClusterConfig| {
-        let edit: Edit = text.parse().unwrap();
-        assert_eq!(edit.apply(config)?, *config);
-        Edit::apply_to_requests(&[edit], RequestSettings::default(), config)
+        let changed = text.parse::<Edit>()?.apply(config)?;
+        changed.validate().map(|()| changed.requests).map_err(EditError::Invalid)
     };
     assert_eq!(apply("max_request_bytes=10MiB", &config()).unwrap().max_request_bytes, 10 << 20);
     assert_eq!(apply("requests.max_txn_ops=999999", &config()).unwrap().max_txn_ops, 999_999);
