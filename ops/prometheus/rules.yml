@@ -42,11 +42,11 @@ groups:
           cluster:kvraft_voters_answering:sum >= bool cluster:kvraft_quorum:max
             or 0 * count by (cluster) (up{job="kvraft-node"})
 
-      # Voters on which a quorum can count. Nodes of an older version report only their readiness.
+      # Voters on which a quorum can count.
       - record: cluster:kvraft_voters_working:sum
         expr: |
           sum by (cluster) (
-            (kvraft_working or kvraft_ready) unless etcd_server_is_learner == 1 unless up == 0
+            kvraft_working unless etcd_server_is_learner == 1 unless up == 0
           ) or 0 * count by (cluster) (up{job="kvraft-node"})
 
       # 1 unless `kvctl cluster status` says "not ready". Without a supervisor, the nodes' own
@@ -58,7 +58,7 @@ groups:
           1 - max by (cluster) (
             kvraft_supervisor_cluster_health{health="not-ready"} unless ignoring (health) up == 0
           )
-          or group by (cluster) ((kvraft_serving or kvraft_ready) == 1 unless up == 0)
+          or group by (cluster) (kvraft_serving == 1 unless up == 0)
             and cluster:kvraft_voters_working:sum >= cluster:kvraft_quorum:max
             unless on (cluster) (kvraft_writes_blocked == 1 unless up == 0)
           or 0 * count by (cluster) (up{job="kvraft-node"})
@@ -73,14 +73,12 @@ groups:
             "node", "$1", "member", "(.+)"))
 
       # Nodes that respond, under the ID by which their peers know them. The label `node` may be a
-      # host's name instead, so it serves only for nodes of an older version.
+      # host's name instead.
       - record: cluster_peer:kvraft_answering:group
         expr: |
           group by (cluster, peer) (
             label_replace(
               kvraft_member_info unless ignoring (member) up == 0, "peer", "$1", "member", "(.+)")
-              or on (cluster, instance)
-            label_replace(up{job="kvraft-node"} == 1, "peer", "$1", "node", "(.+)")
           )
 
       # Elections started, whether won or lost. Pre-votes are not counted.
@@ -138,8 +136,8 @@ groups:
 
   - name: kvraft.space
     rules:
-      # Share of the quota in use. Nodes without a quota report a negative one (older versions
-      # report 0) and are excluded. etcd counts its whole file, including the free pages.
+      # Share of the quota in use. Nodes without a quota report a negative one and are excluded.
+      # etcd counts its whole file, including the free pages.
       - record: cluster:kvraft_quota_used:ratio
         expr: |
           max by (cluster) (
