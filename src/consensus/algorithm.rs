@@ -12,6 +12,7 @@ use crate::fault_model::Capabilities;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Algorithm {
+    /// Raft, which tolerates nodes that crash.
     #[default]
     Raft,
     /// Simplex, which tolerates nodes that lie.
@@ -19,6 +20,7 @@ pub enum Algorithm {
 }
 
 impl Algorithm {
+    /// All algorithms.
     pub const ALL: [Algorithm; 2] = [Algorithm::Raft, Algorithm::Bft];
 
     /// Returns its name on the command line.
@@ -29,6 +31,7 @@ impl Algorithm {
         }
     }
 
+    /// Returns the faults that it tolerates.
     pub fn fault_model(self) -> FaultModel {
         match self {
             Algorithm::Raft => FaultModel::Crash,
@@ -36,14 +39,17 @@ impl Algorithm {
         }
     }
 
+    /// Returns the features of a cluster that runs it.
     pub fn capabilities(self) -> Capabilities {
         self.fault_model().capabilities()
     }
 
+    /// Returns true if it tolerates nodes that lie.
     pub fn is_byzantine(self) -> bool {
         self.fault_model() == FaultModel::Byzantine
     }
 
+    /// Returns true for the algorithm of a cluster that names none.
     pub fn is_default(&self) -> bool {
         *self == Algorithm::default()
     }

@@ -26,7 +26,9 @@ pub struct Capabilities {
     pub independent_snapshots: bool,
     /// This and the following features rest on the word of a single member.
     pub leases: bool,
+    /// There can be users and roles.
     pub users: bool,
+    /// Members can join and leave.
     pub membership_changes: bool,
     /// The version of the state machine can rise.
     pub upgrades: bool,
@@ -40,6 +42,7 @@ impl FaultModel {
         voters > 1 && (self == FaultModel::Crash || self.is_quorum(voters - 1, voters))
     }
 
+    /// Returns the features of a cluster under this model.
     #[inline]
     pub const fn capabilities(self) -> Capabilities {
         let trusts = matches!(self, FaultModel::Crash);

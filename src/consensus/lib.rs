@@ -40,20 +40,24 @@
 #![doc = include_str!("examples/three_nodes.rs")]
 //! ```
 
-use std::collections::{BTreeMap, BTreeSet};
+#![warn(missing_docs)]
+
+use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::hash::Hash;
 
-use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use kvraft_types::{Instant, LogIndex, NodeId, RequestId, Term, WriteId};
+use kvraft_types::{Instant, LogIndex, NodeId, Term};
 
 mod algorithm;
 mod config;
+mod configuration;
+mod effect;
 mod entry;
 mod fault_model;
+mod input;
 pub mod known_bugs;
 mod lie;
 mod message_summary;
@@ -62,7 +66,6 @@ mod role;
 mod signed_command;
 mod signer;
 mod snapshot_transfer;
-#[doc(hidden)]
 pub mod speed;
 mod status;
 mod timeouts;
@@ -71,17 +74,26 @@ pub mod types;
 
 pub use algorithm::Algorithm;
 pub use config::{Config, Lease};
+pub use configuration::{Configuration, MembershipChange};
+pub use effect::{Effect, Persist, Refusal};
 pub use entry::{Entry, Payload};
 pub use fault_model::{Capabilities, FaultModel};
+pub use input::{Input, Proposal};
 pub use lie::Lie;
 pub use message_summary::{EntrySpan, MessageSummary};
 pub use role::Role;
-pub use signed_command::SignedCommand;
-pub use signer::{CommandCheck, Signer};
-pub use snapshot_transfer::{SnapshotChunk, SnapshotTransfer};
+pub use snapshot_transfer::SnapshotChunk;
 pub use status::{GroupCommit, PeerStatus, Status};
 pub use timeouts::Timeouts;
 pub use to_bytes::ToBytes;
+
+// Only kvraft's own Byzantine core and its driver need these.
+#[doc(hidden)]
+pub use signed_command::SignedCommand;
+#[doc(hidden)]
+pub use signer::{CommandCheck, Signer};
+#[doc(hidden)]
+pub use snapshot_transfer::SnapshotTransfer;
 
 /// The part of any core's hard state that tools show and check. Raft's hard state has nothing else.
 pub type TermAndVote = raft::HardState;
@@ -179,19 +191,16 @@ pub trait Consensus: Clone + Hash + Eq + Debug + Serialize + DeserializeOwned {
     }
 
     /// Returns the speed of this member, if the core [measures](Self::adapt_timeouts) it.
-    #[doc(hidden)]
     fn speed(&self, _now: Instant) -> Option<speed::Speed> {
         None
     }
 
     /// Returns how long to wait for `peer`, if the core [measures](Self::adapt_timeouts) that.
-    #[doc(hidden)]
     fn peer_timing(&self, _peer: NodeId) -> Option<speed::PeerTiming> {
         None
     }
 
     /// True if `message`, from another member, shows that the leader is handing over on purpose.
-    #[doc(hidden)]
     fn is_planned_change(_message: &Self::Message) -> bool {
         false
     }
@@ -200,20 +209,17 @@ pub trait Consensus: Clone + Hash + Eq + Debug + Serialize + DeserializeOwned {
     /// one that it can read. With it, the core promises nothing until its peers have made up for
     /// the loss. A hard state that already says so stays the same. `None` if the core cannot
     /// recover.
-    #[doc(hidden)]
     fn after_loss(_hard_state: &Self::HardState) -> Option<Self::HardState> {
         None
     }
 
     /// Returns `Some` while the core recovers [from a loss](Self::after_loss), with the members
     /// whose answers it lacks.
-    #[doc(hidden)]
     fn recovering(&self) -> Option<BTreeSet<NodeId>> {
         None
     }
 
     /// True if only a leader sends `message`.
-    #[doc(hidden)]
     fn is_from_leader(_message: &Self::Message) -> bool {
         false
     }
@@ -230,7 +236,6 @@ pub trait Consensus: Clone + Hash + Eq + Debug + Serialize + DeserializeOwned {
     }
 
     /// Returns the number of turns that a member has missed, if the members propose in turn.
-    #[doc(hidden)]
     fn missed_turns(&self, _member: NodeId) -> u64 {
         0
     }
@@ -243,146 +248,6 @@ pub trait Consensus: Clone + Hash + Eq + Debug + Serialize + DeserializeOwned {
     fn assert_invariants(&self, before: &Checkpoint);
 }
 
-/// Event for a core.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(bound = "")]
-pub enum Input<C: Consensus> {
-    /// Time has passed. A deadline may be due.
-    Elapsed,
-    /// A message arrived. `from` is the sender according to the transport.
-    Receive { from: NodeId, message: C::Message },
-    /// Commands from clients, to be appended in this order. Each is answered by
-    /// [`Effect::Accepted`] or [`Effect::Refuse`].
-    Propose(Vec<Proposal>),
-    /// Read request of a client, answered by [`Effect::ServeRead`] or [`Effect::Refuse`].
-    Read { ticket: RequestId },
-    /// Request to start an election immediately, regardless of the election timeout.
-    Campaign,
-    /// Request to transfer the leadership to `to`, or to the best other voter. Answered by
-    /// [`Effect::Refuse`] if the transfer is impossible or takes longer than an election timeout.
-    /// If it succeeds, there is a new leader, and no answer.
-    Transfer { ticket: RequestId, to: Option<NodeId> },
-    /// Request to change the members, with all `changes` at once. Answered by [`Effect::Refuse`],
-    /// or by [`Effect::Accepted`] with the entry that begins the change. The change is complete
-    /// once a configuration without outgoing voters is applied, at or after that entry.
-    ChangeMembership { ticket: RequestId, changes: Vec<MembershipChange> },
-    /// A snapshot of this node's state machine as of `index` is durable, and the log up to there,
-    /// too.
-    SnapshotSaved { index: LogIndex },
-    /// Answer to [`Effect::ReadSnapshot`]. `None` if the snapshot is damaged or no longer exists.
-    SnapshotRead { to: NodeId, index: LogIndex, offset: u64, chunk: Option<SnapshotChunk> },
-    /// Answer to [`Effect::WriteSnapshot`]: the number of bytes of the snapshot that are written.
-    SnapshotWritten { index: LogIndex, bytes: u64 },
-    /// A received snapshot is complete, verified and durable.
-    SnapshotReceived { snapshot: SnapshotMetadata },
-    /// The received snapshot of `index` was damaged or could not be stored, and is deleted.
-    SnapshotRejected { index: LogIndex },
-    /// The write `seq` and all writes before it are durable.
-    Persisted { seq: WriteId },
-    /// The state machine has applied all entries up to `index`.
-    Applied { index: LogIndex },
-    /// Another member, when in `term`, had committed all entries up to `index`. The information
-    /// comes with other traffic, such as the response to a forwarded request.
-    Committed { term: Term, index: LogIndex },
-    /// Answer to [`Effect::ReadLog`]: consecutive entries from `from` on; none if they were
-    /// removed.
-    LogRead { from: LogIndex, entries: Vec<Entry> },
-    /// Request to discard the entries up to `to`, because the log is too large. A snapshot whose
-    /// mark is durable must cover them. Answered by [`Effect::Compact`], with a smaller index if a
-    /// follower is about to need some of the entries.
-    Compact { to: LogIndex },
-    /// Hint that the leader of `term` seems to have exited, for instance because its connections
-    /// have closed. The core may then start an election sooner. The hint may be late or wrong.
-    LeaderExited { term: Term },
-    /// The member's own disk has filled up, or has room again. A core starts with room. One that
-    /// [adapts](Consensus::adapt_timeouts) hands its leadership over while its disk is full.
-    DiskChanged { is_full: bool },
-}
-
-/// Action for the driver of a core.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum Effect<C: Consensus> {
-    /// Writes to the log, atomically and in the order of `seq`. Answered by [`Input::Persisted`].
-    Persist(Persist<C::HardState>),
-    /// Sends `message` to `to`, immediately or once the write `after` is durable. The message may
-    /// be lost, delayed or duplicated.
-    Send { to: NodeId, message: C::Message, after: Option<WriteId> },
-    /// Applies committed entries, which follow the previous ones. Answered by [`Input::Applied`].
-    Apply { entries: Vec<Entry>, proof: C::Proof },
-    /// Reads log entries from `from` up to `to`: at least one, and otherwise no more than
-    /// `max_bytes`. Answered by [`Input::LogRead`]. Only a few reads are in flight at a time.
-    ReadLog { from: LogIndex, to: LogIndex, max_bytes: usize },
-    /// The command `ticket` is in the log at `index` with `term`, but *not* committed. It is
-    /// committed once an `Apply` contains this index with the same term. If the term differs, it
-    /// never will be.
-    Accepted { ticket: RequestId, index: LogIndex, term: Term },
-    /// Serves the read once the state machine has applied all entries up to `at`.
-    ServeRead { ticket: RequestId, at: LogIndex },
-    /// Reads up to `max_bytes` of the snapshot of `index`, starting at `offset`. Answered by
-    /// [`Input::SnapshotRead`].
-    ReadSnapshot { to: NodeId, index: LogIndex, offset: u64, max_bytes: usize },
-    /// Writes a chunk of a received snapshot at `offset`. Offset 0 replaces everything received
-    /// before. Answered by [`Input::SnapshotWritten`]; after the last chunk (`done`), by
-    /// [`Input::SnapshotReceived`] or [`Input::SnapshotRejected`].
-    WriteSnapshot { index: LogIndex, term: Term, offset: u64, chunk: SnapshotChunk },
-    /// Replaces the state of the state machine with the received snapshot of `index`. All entries
-    /// up to `index` then count as applied, without [`Input::Applied`].
-    InstallSnapshot { index: LogIndex },
-    /// Discards the entries up to `to`, which a durable snapshot covers.
-    Compact { to: LogIndex },
-    /// Refuses a request, which has had no effect and never will.
-    Refuse { ticket: RequestId, why: Refusal },
-    /// Reports an invalid message from `from`, which changed nothing. The driver counts and logs
-    /// it.
-    PeerRejected { from: NodeId, why: String },
-}
-
-/// One atomic write to the log, applied in this order: snapshot, truncation, entries, hard state.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Persist<H> {
-    /// Consecutive number of the write.
-    pub seq: WriteId,
-    /// Mark of a durable snapshot, which covers the log up to its index from now on.
-    pub snapshot: Option<SnapshotMetadata>,
-    /// True if the log does not contain the snapshot's last entry. All entries are then removed,
-    /// and the log continues after the snapshot.
-    pub discard_log: bool,
-    /// New hard state, if it has changed.
-    pub hard_state: Option<H>,
-    /// First index to remove, with all entries after it.
-    pub truncate_from: Option<LogIndex>,
-    /// Consecutive entries to append to the rest of the log.
-    pub entries: Vec<Entry>,
-}
-
-/// Command of a client for the log.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Proposal {
-    pub ticket: RequestId,
-    pub command: Bytes,
-}
-
-/// Members of the group. Stored in the log, and in effect once appended (paper §6).
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Configuration {
-    /// Members whose majority decides.
-    pub voters: BTreeSet<NodeId>,
-    /// Old voters during a joint change, when a majority of each set must agree. Otherwise empty.
-    pub outgoing: BTreeSet<NodeId>,
-    /// Members that receive the log but do not vote.
-    pub learners: BTreeSet<NodeId>,
-    /// Address at which each member listens for its peers, in the transport's format (`unix:/…`,
-    /// `tcp:127.0.0.1:…`). Consensus does not interpret it.
-    pub addresses: BTreeMap<NodeId, String>,
-}
-
-impl Configuration {
-    /// Returns all members, including learners and outgoing voters.
-    pub fn members(&self) -> BTreeSet<NodeId> {
-        self.voters.iter().chain(&self.outgoing).chain(&self.learners).copied().collect()
-    }
-}
-
 /// Mark of a snapshot in the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct SnapshotMetadata {
@@ -392,38 +257,6 @@ pub struct SnapshotMetadata {
     pub term: Term,
     /// Configuration in effect at `index`.
     pub configuration: Configuration,
-}
-
-/// Single change of the members.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum MembershipChange {
-    /// Adds `node`, which listens at `address`, as a member without a vote.
-    AddLearner { node: NodeId, address: String },
-    /// Gives a learner a vote. Refused until it has caught up.
-    Promote { node: NodeId },
-    /// Turns a voter into a learner.
-    Demote { node: NodeId },
-    /// Removes a member.
-    Remove { node: NodeId },
-    /// Changes the address of a member.
-    Relocate { node: NodeId, address: String },
-}
-
-/// Reason for refusing a request, which had no effect and may be retried elsewhere or later.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum Refusal {
-    /// This node is not the leader. `leader` is the one that it knows.
-    NotLeader { leader: Option<NodeId> },
-    /// Too many requests are in progress. Retry later.
-    Busy,
-    /// Another membership change or leadership transfer is in progress.
-    ChangeUnderWay,
-    /// `node` lacks too much of the log for this request.
-    NotCaughtUp { node: NodeId },
-    /// The request is invalid in the current state of the group, for the given reason.
-    Invalid(String),
-    /// The leadership could not be transferred within an election timeout.
-    TransferFailed { to: NodeId },
 }
 
 /// Data on disk when a core starts.
@@ -447,10 +280,16 @@ pub struct PersistedState<C: Consensus> {
 /// Values that limit what the next step may change. Cheap to copy, so production checks every step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Checkpoint {
+    /// Current role.
     pub role: Role,
+    /// Current term.
     pub term: Term,
+    /// Candidate that has the vote of that term.
     pub voted_for: Option<NodeId>,
+    /// Last entry known to be committed.
     pub commit_index: LogIndex,
+    /// Last entry that the state machine has applied.
     pub applied_index: LogIndex,
+    /// Last entry of the log.
     pub last_index: LogIndex,
 }

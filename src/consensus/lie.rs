@@ -32,6 +32,7 @@ pub enum Lie {
 }
 
 impl Lie {
+    /// All lies.
     pub const ALL: [Lie; 8] = [
         Lie::Equivocate,
         Lie::VoteSelectively,

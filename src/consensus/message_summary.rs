@@ -15,6 +15,11 @@ pub enum MessageSummary {
     Urgent,
     /// A message with entries. A full queue drops it first.
     Bulk,
-    /// A bulk message with `bytes` of a snapshot.
-    SnapshotChunk { bytes: usize, is_last: bool },
+    /// A bulk message with a part of a snapshot.
+    SnapshotChunk {
+        /// Size of the part.
+        bytes: usize,
+        /// True if it ends the snapshot.
+        is_last: bool,
+    },
 }

@@ -1,13 +1,18 @@
 //! Role of a node in its group.
 
 /// Role of a node in its group.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Role {
+    /// A voter that responds to leaders and candidates.
+    #[default]
     Follower,
     /// A follower that collects pre-votes before it starts an election.
     PreCandidate,
+    /// A voter that collects votes.
     Candidate,
+    /// The member that appends entries and replicates them.
     Leader,
+    /// A member that receives the log, but has no vote.
     Learner,
 }
 

@@ -15,8 +15,11 @@ const MARKER: &[u8] = &[0xfe, 0xff, 0xff, 0xff];
 /// Parts of a signed command. The signature is not checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SignedCommand<'a> {
+    /// The client's public key.
     pub key: [u8; 32],
+    /// Its signature of the command.
     pub signature: [u8; 64],
+    /// The command, as it would be without a signature.
     pub command: &'a [u8],
 }
 
@@ -38,6 +41,7 @@ impl<'a> SignedCommand<'a> {
         u128::from_le_bytes(std::array::from_fn(|at| key[at]))
     }
 
+    /// Joins the parts.
     pub fn encode(&self) -> Bytes {
         [MARKER, &self.key, &self.signature, self.command].concat().into()
     }

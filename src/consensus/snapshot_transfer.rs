@@ -8,6 +8,7 @@ use kvraft_types::{LogIndex, NodeId, Term};
 /// Part of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct SnapshotChunk {
+    /// The bytes of this part.
     pub data: Bytes,
     /// True for the last chunk.
     pub done: bool,
@@ -19,7 +20,9 @@ pub struct SnapshotChunk {
 pub struct SnapshotTransfer {
     /// Two members' snapshots of one entry may have different bytes, so the source never changes.
     pub from: NodeId,
+    /// Index of the last entry that the snapshot covers.
     pub index: LogIndex,
+    /// Term of that entry.
     pub term: Term,
     /// Offset of the next chunk.
     pub next: u64,
@@ -28,10 +31,12 @@ pub struct SnapshotTransfer {
 }
 
 impl SnapshotTransfer {
+    /// Begins a transfer at offset 0.
     pub fn new(from: NodeId, index: LogIndex, term: Term) -> SnapshotTransfer {
         SnapshotTransfer { from, index, term, next: 0, is_complete: false }
     }
 
+    /// Returns true if a chunk with this source and snapshot belongs to the transfer.
     pub fn is_of(&self, from: NodeId, index: LogIndex, term: Term) -> bool {
         (self.from, self.index, self.term) == (from, index, term)
     }

@@ -10,6 +10,7 @@ use kvraft_types::{NodeId, Term};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Speed {
+    /// Reason why the member would be a poor leader, if there is one.
     pub impairment: Option<Impairment>,
     /// True if the other voters report that they could commit an entry without this one.
     pub can_others_commit: bool,
@@ -24,16 +25,32 @@ pub struct Speed {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Impairment {
-    SlowCommits { own: Duration, best: Duration },
-    SlowDisk { own: Duration, best: Duration },
+    /// The voter needs much longer for a commit.
+    SlowCommits {
+        /// This voter's commit time.
+        own: Duration,
+        /// The other voter's commit time.
+        best: Duration,
+    },
+    /// The voter's disk alone needs much longer.
+    SlowDisk {
+        /// Time that this voter's disk needs for a write.
+        own: Duration,
+        /// The other voter's commit time.
+        best: Duration,
+    },
+    /// The voter's disk has no room for entries.
     FullDisk,
 }
 
 /// Transfer that the impaired leader of `term` has begun.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Handover {
+    /// Term that it has led.
     pub term: Term,
+    /// The successor.
     pub to: NodeId,
+    /// The reason.
     pub cause: Impairment,
 }
 

@@ -6,25 +6,34 @@ use crate::{Configuration, Role};
 use kvraft_types::{Instant, LogIndex, NodeId, Term};
 
 /// Status of a core, for display, metrics and invariants.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+#[non_exhaustive]
 pub struct Status {
+    /// Identifier of this node.
     pub id: NodeId,
+    /// Its current role.
     pub role: Role,
+    /// Its current term.
     pub term: Term,
     /// Candidate for which this node voted in `term`, if the algorithm has votes.
     pub voted_for: Option<NodeId>,
     /// Leader that this node knows.
     pub leader: Option<NodeId>,
+    /// Last entry known to be committed.
     pub commit_index: LogIndex,
     /// Last entry that the state machine has applied.
     pub applied_index: LogIndex,
+    /// First entry that the log still has.
     pub first_index: LogIndex,
+    /// Last entry of the log.
     pub last_index: LogIndex,
+    /// Term of that entry.
     pub last_term: Term,
     /// Last entry that is durable on this node.
     pub durable_index: LogIndex,
     /// Last entry that the latest snapshot covers; zero if there is none.
     pub snapshot_index: LogIndex,
+    /// Members according to the newest configuration in the log.
     pub configuration: Configuration,
     /// All other members, as the leader sees them. Empty on followers.
     pub peers: BTreeMap<NodeId, PeerStatus>,
@@ -55,6 +64,7 @@ pub struct GroupCommit {
 
 /// The leader's knowledge of a member.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
 pub struct PeerStatus {
     /// Last entry known to be durable on the member.
     pub match_index: LogIndex,

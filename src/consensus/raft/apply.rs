@@ -14,7 +14,7 @@ use kvraft_types::LogIndex;
 
 /// Progress of the state machine.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct ApplyProgress {
+pub(super) struct ApplyProgress {
     /// Last entry delivered to the state machine.
     pub handed: LogIndex,
     /// Last entry that the state machine has applied.

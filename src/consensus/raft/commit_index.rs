@@ -9,8 +9,8 @@
 //! # Rule
 //! The leader sends a heartbeat to each follower that has not been sent anything since the commit
 //! index advanced. If the group is idle, it does so immediately. The group is idle if the last
-//! commit was at least [`INTERVAL`] ago, and no further entry is being replicated. Otherwise the
-//! leader waits for [`INTERVAL`], because the responses to clients trigger the next writes, and
+//! commit was at least `INTERVAL` ago, and no further entry is being replicated. Otherwise the
+//! leader waits for `INTERVAL`, because the responses to clients trigger the next writes, and
 //! these carry the commit index.
 //!
 //! A follower remembers the highest commit index that it has received. It commits up to that index,
@@ -47,7 +47,7 @@ use kvraft_known_bugs::Bug;
 use kvraft_types::{Instant, LogIndex, Term};
 
 /// Commits less than this apart are announced in one message.
-pub const INTERVAL: Duration = Duration::from_millis(5);
+pub(super) const INTERVAL: Duration = Duration::from_millis(5);
 
 /// The leader's side.
 impl Raft {

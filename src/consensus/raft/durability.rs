@@ -18,7 +18,7 @@ use kvraft_types::{LogIndex, NodeId, Term, WriteId};
 
 /// Durable state and pending writes. See the [module](self).
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Durability {
+pub(super) struct Durability {
     /// Last durable log entry.
     pub index: LogIndex,
     /// Last write that was requested.

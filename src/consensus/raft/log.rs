@@ -31,7 +31,7 @@ use kvraft_types::{LogIndex, Term};
 
 /// Log of one server.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Log {
+pub(super) struct Log {
     /// Index and term of the entry immediately preceding the log; zeros if the log is complete.
     start: (LogIndex, Term),
     /// Latest snapshot, at or after `start`; zeros if there is none.
@@ -233,7 +233,7 @@ impl Log {
 }
 
 /// Returns the first entries that fit in `max_bytes`, but at least one.
-pub fn take_within(entries: impl Iterator<Item = Entry>, max_bytes: usize) -> Vec<Entry> {
+pub(super) fn take_within(entries: impl Iterator<Item = Entry>, max_bytes: usize) -> Vec<Entry> {
     let mut bytes = 0;
     let mut taken = Vec::new();
     for entry in entries {

@@ -8,7 +8,7 @@
 //! The *configuration* (the set of members) is stored in the log. A new cluster's log begins with
 //! one. Each server uses the latest configuration in its log, whether or not the entry is
 //! committed. If the entry is removed, the previous configuration applies again
-//! ([`Log::configuration`](super::log::Log::configuration)).
+//! (`Log::configuration`).
 //!
 //! A change of voters takes two entries (**joint consensus**). While C_old,new is in effect,
 //! elections and commits require separate majorities of the old and of the new voters:

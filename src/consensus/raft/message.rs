@@ -37,6 +37,7 @@ pub enum Message {
         term: Term,
         /// `next_term` of the request.
         next_term: Term,
+        /// True if the voter would vote for the sender.
         granted: bool,
     },
     /// Request for a vote, sent by candidates (figure 2, RequestVote RPC).
@@ -56,6 +57,7 @@ pub enum Message {
     RequestVoteReply {
         /// The voter's current term, for the candidate to update itself.
         term: Term,
+        /// True if the candidate has received the vote.
         granted: bool,
     },
     /// Entries that the leader replicates; a heartbeat if there are none (figure 2, AppendEntries
@@ -82,6 +84,7 @@ pub enum Message {
         term: Term,
         /// Round of the request.
         round: u64,
+        /// Outcome of the request.
         result: AppendResult,
     },
     /// Chunk of the leader's snapshot, for a follower whose next entries the leader has discarded
@@ -95,6 +98,7 @@ pub enum Message {
         snapshot_term: Term,
         /// Position of `data` in the snapshot, in bytes.
         offset: u64,
+        /// The bytes of this chunk.
         data: Bytes,
         /// True if this is the last chunk.
         done: bool,
@@ -105,6 +109,7 @@ pub enum Message {
         term: Term,
         /// `snapshot_index` of the request.
         snapshot_index: LogIndex,
+        /// Progress of the transfer.
         result: SnapshotResult,
     },
     /// Request to start an election immediately, sent by a leader that transfers its leadership
@@ -180,8 +185,11 @@ pub struct ReadContext {
 /// Progress of a follower in receiving a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum SnapshotResult {
-    /// The follower has stored this many bytes. The leader continues from there.
-    Received { bytes: u64 },
+    /// The follower has stored some bytes. The leader continues from there.
+    Received {
+        /// Their number, from the start of the snapshot.
+        bytes: u64,
+    },
     /// The follower's disk holds everything up to the snapshot's index, through this snapshot or
     /// otherwise.
     Installed,

@@ -76,7 +76,7 @@ use kvraft_types::{Instant, LogIndex};
 
 /// The leader's view of one follower.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Progress {
+pub(super) struct Progress {
     /// Highest index up to which the follower's log is durable and identical to the leader's.
     pub match_index: LogIndex,
     /// Present while the follower [recovers](super::recovery): the index that counts for commits
@@ -106,7 +106,7 @@ const MAX_TIMEOUT_FACTOR: u32 = 8;
 
 /// Current pass of replication, which shows whether the member keeps up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct CatchUpPass {
+pub(super) struct CatchUpPass {
     /// The leader's last index when the pass began.
     target: LogIndex,
     pub(super) since: Instant,
@@ -116,7 +116,7 @@ pub struct CatchUpPass {
 
 /// Replication state of a follower.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum State {
+pub(super) enum State {
     /// One request at a time. `sent` is true while it is in flight.
     Probe { sent: bool },
     /// Many requests at a time.
@@ -127,7 +127,7 @@ pub enum State {
 
 /// Requests with entries that have no response yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct InFlight {
+pub(super) struct InFlight {
     /// Last index and size in bytes of each request, oldest first.
     messages: VecDeque<(LogIndex, usize)>,
     bytes: usize,

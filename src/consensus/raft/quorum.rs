@@ -27,7 +27,10 @@ pub fn quorum(configuration: &Configuration, has: impl Fn(NodeId) -> bool) -> bo
 
 /// Returns the largest value that a quorum has reached, where `value` gives the value of each
 /// member.
-pub fn reached<T: Ord + Default>(configuration: &Configuration, value: impl Fn(NodeId) -> T) -> T {
+pub(super) fn reached<T: Ord + Default>(
+    configuration: &Configuration,
+    value: impl Fn(NodeId) -> T,
+) -> T {
     let by_majority = |voters: &BTreeSet<NodeId>| {
         let mut values: Vec<T> = voters.iter().map(|id| value(*id)).collect();
         values.sort_unstable_by(|a, b| b.cmp(a));

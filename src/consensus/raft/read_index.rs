@@ -97,7 +97,7 @@ const MAX_ROUNDS: usize = 64;
 
 /// Reads that the leader has accepted and not yet confirmed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct PendingReads {
+pub(super) struct PendingReads {
     /// Reads for the next round: they arrived after the current one began, or before the no-op was
     /// committed.
     waiting: Vec<ReadOrigin>,
@@ -327,7 +327,7 @@ impl Raft {
 
 /// Reads of a follower.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct ForwardedReads {
+pub(super) struct ForwardedReads {
     last: ReadContext,
     /// Reads that arrived after the current request was sent.
     waiting: Vec<RequestId>,

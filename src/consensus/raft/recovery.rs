@@ -63,9 +63,11 @@ pub(super) struct Recovery {
 /// State of another server after the loss.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct RecoveryAnswer {
+    /// Its current term.
     pub term: Term,
     /// Term and index of its last entry.
     pub last: (Term, LogIndex),
+    /// True if it leads that term.
     pub is_leader: bool,
     /// True if it and the recovering server are the only voters.
     pub is_only_peer: bool,

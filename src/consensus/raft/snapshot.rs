@@ -100,7 +100,7 @@ use kvraft_types::{Instant, LogIndex, NodeId, Term, WriteId};
 
 /// Snapshot that the leader is sending to a follower.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct SnapshotSend {
+pub(super) struct SnapshotSend {
     pub index: LogIndex,
     term: Term,
     /// Number of bytes that the follower has stored.
@@ -180,7 +180,7 @@ impl SnapshotSend {
 
 /// Snapshot that this server is receiving from a leader.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct SnapshotReceive {
+pub(super) struct SnapshotReceive {
     transfer: SnapshotTransfer,
     /// Number of chunks that are being written.
     writing: u64,

@@ -36,10 +36,10 @@
 //! | figure 2 | here | survives a crash |
 //! |---|---|---|
 //! | currentTerm, votedFor | [`HardState`] | yes |
-//! | log\[\] | [`Log`], on disk in `storage` | yes |
+//! | log\[\] | [`log`](super::log), and the driver's disk | yes |
 //! | commitIndex | `commit_index` | no: learned again from the leader |
-//! | lastApplied | [`ApplyProgress`] | no: the state machine restarts from its snapshot |
-//! | nextIndex\[\], matchIndex\[\] | [`Progress`] | no: initialized by each new leader |
+//! | lastApplied | [`apply`](super::apply) | no: the state machine restarts from its snapshot |
+//! | nextIndex\[\], matchIndex\[\] | [`progress`](super::progress) | no: initialized by each new leader |
 //!
 //! [`Raft::step`] is the only entry point. It handles one event at a time, to completion.
 //!
@@ -128,7 +128,7 @@ pub struct Raft {
 
 /// Server state, with the data that it needs only in that state (§5.1).
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum RoleState {
+pub(super) enum RoleState {
     /// Responds to leaders and candidates. Begins an election at `deadline`.
     Follower { leader: Option<NodeId>, deadline: Instant },
     /// Collects pre-votes. Repeats its requests at `retry`, and starts over at `deadline`.
@@ -142,7 +142,7 @@ pub enum RoleState {
 
 /// State of a leader.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Leader {
+pub(super) struct Leader {
     /// Time of its election.
     pub since: Instant,
     /// Time of its last commit.

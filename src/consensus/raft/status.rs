@@ -17,9 +17,27 @@ impl Raft {
         }
     }
 
-    /// Returns the data of the current role, such as the election timer and the votes so far.
-    pub fn role_state(&self) -> &RoleState {
-        &self.role
+    /// Returns the time of a leader's next heartbeat, or else the end of the election timeout
+    /// before it [grows](super::timeouts). The lessons show it.
+    #[doc(hidden)]
+    pub fn role_deadline(&self) -> Instant {
+        match &self.role {
+            RoleState::Leader(leader) => leader.heartbeat_due,
+            RoleState::Follower { deadline, .. }
+            | RoleState::PreCandidate { deadline, .. }
+            | RoleState::Candidate { deadline, .. } => *deadline,
+        }
+    }
+
+    /// Returns the answers that a candidate or a pre-candidate has so far. The lessons show them.
+    #[doc(hidden)]
+    pub fn votes(&self) -> Option<&BTreeMap<NodeId, bool>> {
+        match &self.role {
+            RoleState::PreCandidate { votes, .. } | RoleState::Candidate { votes, .. } => {
+                Some(votes)
+            }
+            RoleState::Follower { .. } | RoleState::Leader(_) => None,
+        }
     }
 
     pub(super) fn describe(&self) -> Status {

@@ -58,7 +58,7 @@ use kvraft_types::{Instant, NodeId, RequestId, Term};
 
 /// Transfer in progress.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Transfer {
+pub(super) struct Transfer {
     pub to: NodeId,
     ticket: Option<RequestId>,
     /// Time at which the leader gives up.

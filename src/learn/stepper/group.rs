@@ -142,13 +142,11 @@ impl<C: SteppedCore> Group<C> {
         self.guarded(id, |group| {
             group.load_snapshot(id, group.nodes[&id].disk.log.snapshot.index);
             let Node { core, disk, restarts, .. } = group.node(id);
-            let config = Config {
-                lease: leases.then_some(Lease { clock_error: Duration::from_millis(10) }),
-                keep_entries,
-                snapshot_chunk_bytes: chunk.unwrap_or(10),
-                bugs,
-                ..Config::new(id, id.0 * 1000 + *restarts)
-            };
+            let mut config = Config::new(id, id.0 * 1000 + *restarts);
+            config.lease = leases.then_some(Lease { clock_error: Duration::from_millis(10) });
+            config.keep_entries = keep_entries;
+            config.snapshot_chunk_bytes = chunk.unwrap_or(10);
+            config.bugs = bugs;
             *core = Some(C::recover(now, config, disk.log.saved(disk.hard_state.clone())));
             // Simplex needs a first step before it accepts messages.
             if core.as_ref().and_then(C::next_deadline) == Some(now) {

@@ -2,7 +2,7 @@
 
 use super::Replica;
 use super::pending::Stage;
-use kvraft_consensus::{self as consensus, Configuration, Consensus, Role};
+use kvraft_consensus::{self as consensus, Consensus, Role};
 use kvraft_storage::{DamagedEntry, Disk, LogStatus, TornTail};
 use kvraft_types::{LeaseId, LogIndex, NodeId, Revision, Term, TraceContext};
 
@@ -138,27 +138,7 @@ impl ReplicaStatus {
     /// Returns the status of a replica that has no core and no state.
     pub fn nothing() -> ReplicaStatus {
         ReplicaStatus {
-            consensus: consensus::Status {
-                id: NodeId(0),
-                role: Role::Follower,
-                term: Term(0),
-                voted_for: None,
-                leader: None,
-                commit_index: LogIndex(0),
-                applied_index: LogIndex(0),
-                first_index: LogIndex(0),
-                last_index: LogIndex(0),
-                last_term: Term(0),
-                durable_index: LogIndex(0),
-                snapshot_index: LogIndex(0),
-                configuration: Configuration::default(),
-                peers: Default::default(),
-                pending_reads: 0,
-                transfer_to: None,
-                uncommitted_bytes: 0,
-                elections_started: 0,
-                elections_won: 0,
-            },
+            consensus: consensus::Status::default(),
             log: LogStatus::default(),
             revision: Revision(0),
             keys: 0,

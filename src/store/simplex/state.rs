@@ -181,31 +181,24 @@ impl Consensus for Simplex {
     }
 
     fn status(&self) -> Status {
-        let (last_term, last_index) = self.last_entry();
-        Status {
-            id: self.id(),
-            role: self.checkpoint().role,
-            term: self.view,
-            voted_for: None,
-            leader: self.leader(),
-            commit_index: self.chain.committed_index,
-            applied_index: self.applying.applied,
-            first_index: self.snapshots.compacted.next(),
-            last_index,
-            last_term,
-            durable_index: match self.recovery {
-                Some(_) => last_index,
-                None => self.chain.durable_index(self.durable),
-            },
-            snapshot_index: self.snapshots.newest.0,
-            configuration: self.configuration.clone(),
-            peers: BTreeMap::new(),
-            pending_reads: self.reads.count(),
-            transfer_to: None,
-            uncommitted_bytes: self.voters.iter().map(|id| self.pool.bytes_from(id)).sum(),
-            elections_started: 0,
-            elections_won: 0,
-        }
+        let mut status = Status::default();
+        status.id = self.id();
+        status.role = self.checkpoint().role;
+        status.term = self.view;
+        status.leader = self.leader();
+        status.commit_index = self.chain.committed_index;
+        status.applied_index = self.applying.applied;
+        status.first_index = self.snapshots.compacted.next();
+        (status.last_term, status.last_index) = self.last_entry();
+        status.durable_index = match self.recovery {
+            Some(_) => status.last_index,
+            None => self.chain.durable_index(self.durable),
+        };
+        status.snapshot_index = self.snapshots.newest.0;
+        status.configuration = self.configuration.clone();
+        status.pending_reads = self.reads.count();
+        status.uncommitted_bytes = self.voters.iter().map(|id| self.pool.bytes_from(id)).sum();
+        status
     }
 
     fn missed_turns(&self, member: NodeId) -> u64 {

@@ -154,7 +154,8 @@ fn a_follower_asks_for_the_read_index() {
 fn leased() -> Server {
     let Server { log, hard_state, now, .. } = server();
     let clock_error = Duration::from_millis(10);
-    let config = Config { lease: Some(Lease { clock_error }), ..Config::new(NodeId(1), 7) };
+    let mut config = Config::new(NodeId(1), 7);
+    config.lease = Some(Lease { clock_error });
     Server::start(config, now, log, hard_state)
 }
 

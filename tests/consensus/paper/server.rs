@@ -67,7 +67,8 @@ impl Server {
     /// Returns server 1 of three, which keeps `keep_entries` entries that a snapshot covers.
     pub fn keeping(keep_entries: u64, terms: &[u64]) -> Server {
         let Server { log, hard_state, now, .. } = Server::new(3, terms);
-        let config = Config { keep_entries, ..Config::new(NodeId(1), 7) };
+        let mut config = Config::new(NodeId(1), 7);
+        config.keep_entries = keep_entries;
         Server::start(config, now, log, hard_state)
     }
 

@@ -11,7 +11,8 @@ use crate::paper::server::{Server, configuration, voters};
 /// Starts server 1 with a log of these configurations, and lets no time pass.
 fn start(configurations: Vec<Configuration>, has_leases: bool) -> Server {
     let lease = has_leases.then_some(Lease { clock_error: Duration::from_millis(5) });
-    let config = Config { lease, ..Config::new(NodeId(1), 1) };
+    let mut config = Config::new(NodeId(1), 1);
+    config.lease = lease;
     let log = configurations.into_iter().zip(1..).map(|(it, index)| configuration(index, 1, it));
     Server::start(config, Instant::default(), log.collect(), HardState::default())
 }

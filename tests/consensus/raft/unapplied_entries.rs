@@ -65,12 +65,11 @@ impl Follower {
 
 #[test]
 fn a_follower_holds_few_unapplied_entries_and_later_applies_all() {
-    let mut follower = Follower::new(Config {
-        cache_bytes: 4 * ENTRY_BYTES,
-        max_applying_bytes: 4 * ENTRY_BYTES,
-        max_uncommitted_bytes: 16 * ENTRY_BYTES,
-        ..Config::new(NodeId(2), 1)
-    });
+    let mut config = Config::new(NodeId(2), 1);
+    config.cache_bytes = 4 * ENTRY_BYTES;
+    config.max_applying_bytes = 4 * ENTRY_BYTES;
+    config.max_uncommitted_bytes = 16 * ENTRY_BYTES;
+    let mut follower = Follower::new(config);
     let indexes = 2..2 + ENTRIES;
     let commands: Vec<Bytes> = indexes.clone().map(command).collect();
     for (index, command) in indexes.clone().zip(&commands) {

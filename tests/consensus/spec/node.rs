@@ -145,15 +145,12 @@ impl Node {
 }
 
 fn recover(id: NodeId, setup: &Setup, disk: &Disk, incarnation: u64) -> Raft {
-    let defaults = Config::new(id, id.0 * 1000 + incarnation);
+    let mut config = Config::new(id, id.0 * 1000 + incarnation);
     let longest = Duration::from_millis(300);
-    let config = Config {
-        election_timeout: longest..longest,
-        max_message_bytes: setup.max_message_bytes.unwrap_or(defaults.max_message_bytes),
-        keep_entries: 0,
-        bugs: setup.bugs,
-        ..defaults
-    };
+    config.election_timeout = longest..longest;
+    config.max_message_bytes = setup.max_message_bytes.unwrap_or(config.max_message_bytes);
+    config.keep_entries = 0;
+    config.bugs = setup.bugs;
     Raft::recover(NOW, config, disk.saved())
 }
 

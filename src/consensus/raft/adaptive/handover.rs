@@ -90,7 +90,9 @@ pub struct Report {
     pub baseline: Option<Baseline>,
     /// The sender has recently been much slower than another voter.
     pub is_suspect: bool,
+    /// Some of the sender's recent pings were not answered.
     pub has_lost_pings: bool,
+    /// The sender is giving up its leadership, or has just done so.
     pub is_handing_over: bool,
     /// An operator has asked the sender to transfer its leadership to the receiver.
     pub is_receiver_chosen: bool,
@@ -99,6 +101,7 @@ pub struct Report {
 /// Speed of a slow leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Baseline {
+    /// Its commit time.
     pub commit: Duration,
     /// Bytes that it commits in a second in which it has work; `None` until a commit has ended.
     pub throughput: Option<u64>,

@@ -16,7 +16,7 @@
 //! | leader | each follower | the round trip to that follower, and its disk |
 //! | without a leader | an election | the fastest quorum that responds, and the own disk |
 //!
-//! The configured timeout is the lower bound, and [`MAX_FACTOR`] times that the upper one. The
+//! The configured timeout is the lower bound, and `MAX_FACTOR` times that the upper one. The
 //! whole range grows by the same factor. A timer that is running follows each new measurement.
 //!
 //! # What can go wrong
@@ -56,7 +56,7 @@ use crate::{Config, Timeouts};
 use kvraft_types::NodeId;
 
 /// Largest factor by which the configured timeouts grow.
-pub const MAX_FACTOR: u32 = 64;
+pub(crate) const MAX_FACTOR: u32 = 64;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(in crate::raft) struct AdaptiveTimeouts {

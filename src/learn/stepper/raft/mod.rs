@@ -10,7 +10,6 @@ mod wording;
 mod tests;
 
 use bytes::Bytes;
-use kvraft_consensus::raft::state::RoleState;
 use kvraft_consensus::raft::{HardState, Message, Raft};
 use kvraft_consensus::{Consensus, Entry, Payload, Role, Status, TermAndVote};
 use kvraft_known_bugs::Bug;
@@ -67,12 +66,10 @@ impl SteppedCore for Raft {
     }
 
     fn timer(&self) -> Option<(&'static str, Instant)> {
-        match self.role_state() {
-            _ if self.checkpoint().role == Role::Learner => None,
-            RoleState::Leader(leader) => Some(("heartbeat", leader.heartbeat_due)),
-            RoleState::Follower { deadline, .. }
-            | RoleState::PreCandidate { deadline, .. }
-            | RoleState::Candidate { deadline, .. } => Some(("election", *deadline)),
+        match self.checkpoint().role {
+            Role::Learner => None,
+            Role::Leader => Some(("heartbeat", self.role_deadline())),
+            _ => Some(("election", self.role_deadline())),
         }
     }
 

@@ -34,7 +34,8 @@ impl SingleNode {
             last_index: Default::default(),
         };
         let now = Instant::from_millis(1_000);
-        let config = Config { cache_bytes: 1 << 10, ..Config::new(NodeId(1), 7) };
+        let mut config = Config::new(NodeId(1), 7);
+        config.cache_bytes = 1 << 10;
         let core = Raft::recover(now, config, saved);
         let options = Options {
             file_bytes: 4 << 10,

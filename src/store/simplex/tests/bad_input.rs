@@ -22,7 +22,8 @@ const NOW: Instant = Instant::from_millis(0);
 const LIAR: NodeId = NodeId(3);
 
 fn node() -> Node {
-    let config = Config { max_uncommitted_bytes: 64 << 10, ..Config::new(NodeId(1), 7) };
+    let mut config = Config::new(NodeId(1), 7);
+    config.max_uncommitted_bytes = 64 << 10;
     let mut node = Node::new(config, Disk::founding(4), u64::MAX);
     node.start(NOW);
     settle(&mut node);

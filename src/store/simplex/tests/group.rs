@@ -56,8 +56,9 @@ impl Group {
         let disk = Disk::founding(count);
         let voters = Voters::new(&disk.configuration.voters);
         let node = |id: NodeId| {
-            let config =
-                Config { bugs: setup.bugs, keep_entries: 0, ..Config::new(id, id.0 << 32) };
+            let mut config = Config::new(id, id.0 << 32);
+            config.bugs = setup.bugs;
+            config.keep_entries = 0;
             (id, Node::new(config, disk.clone(), setup.snapshot_every.unwrap_or(u64::MAX)))
         };
         let mut properties = Properties::new(voters.clone(), setup.liar.into_iter().collect());

@@ -68,14 +68,13 @@ impl Plan {
     }
 
     pub fn config(&self, id: NodeId) -> Config {
-        Config {
-            bugs: self.bugs,
-            keep_entries: self.keep_entries,
-            max_message_bytes: self.batch_bytes,
-            max_applying_bytes: self.batch_bytes,
-            snapshot_chunk_bytes: 20,
-            ..Config::new(id, Random::from_seed(self.seed ^ id.0 << 56).bits() >> 1)
-        }
+        let mut config = Config::new(id, Random::from_seed(self.seed ^ id.0 << 56).bits() >> 1);
+        config.bugs = self.bugs;
+        config.keep_entries = self.keep_entries;
+        config.max_message_bytes = self.batch_bytes;
+        config.max_applying_bytes = self.batch_bytes;
+        config.snapshot_chunk_bytes = 20;
+        config
     }
 }
 

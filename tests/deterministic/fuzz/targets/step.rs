@@ -66,17 +66,15 @@ impl FuzzedNode {
     fn new(script: &mut Script<'_>) -> FuzzedNode {
         let options = script.byte();
         let clock_error = std::time::Duration::from_millis(10);
-        let config = Config {
-            lease: (options & 1 == 1).then_some(Lease { clock_error }),
-            keep_entries: u64::from(options >> 1 & 3),
-            max_message_bytes: if options & 8 == 0 { 1 << 20 } else { 4 },
-            cache_bytes: if options & 16 == 0 { 1 << 20 } else { 0 },
-            max_uncommitted_bytes: 64,
-            max_pending_reads: 4,
-            max_applying_bytes: 32,
-            snapshot_chunk_bytes: 8,
-            ..Config::new(NodeId(1), options.into())
-        };
+        let mut config = Config::new(NodeId(1), options.into());
+        config.lease = (options & 1 == 1).then_some(Lease { clock_error });
+        config.keep_entries = u64::from(options >> 1 & 3);
+        config.max_message_bytes = if options & 8 == 0 { 1 << 20 } else { 4 };
+        config.cache_bytes = if options & 16 == 0 { 1 << 20 } else { 0 };
+        config.max_uncommitted_bytes = 64;
+        config.max_pending_reads = 4;
+        config.max_applying_bytes = 32;
+        config.snapshot_chunk_bytes = 8;
         let mut disk = Disk::default();
         if options & 32 == 0 {
             let payload = Payload::Configuration(members(0));

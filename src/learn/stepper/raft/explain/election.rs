@@ -1,7 +1,6 @@
 //! Reasons for timeouts, votes and new roles.
 
 use kvraft_consensus::raft::Message;
-use kvraft_consensus::raft::state::RoleState;
 use kvraft_consensus::{Input, Role};
 use kvraft_types::NodeId;
 
@@ -82,15 +81,13 @@ pub fn answer(step: &Step, candidate: NodeId, request: &Message) -> Option<Elect
 
 /// Explains how a candidate takes an answer.
 pub fn count(step: &Step, from: NodeId, reply: &Message) -> Option<Election> {
-    let state = step.old_core.role_state();
-    let (ballot, is_granted, votes) = match (reply, state) {
-        (
-            Message::PreVoteReply { granted, next_term, .. },
-            RoleState::PreCandidate { votes, .. },
-        ) if *next_term == step.before.term.next() => (Ballot::PreVote, *granted, votes),
-        (Message::RequestVoteReply { granted, .. }, RoleState::Candidate { votes, .. }) => {
-            (Ballot::Vote, *granted, votes)
+    let (ballot, is_granted) = match (reply, step.before.role) {
+        (Message::PreVoteReply { granted, next_term, .. }, Role::PreCandidate)
+            if *next_term == step.before.term.next() =>
+        {
+            (Ballot::PreVote, *granted)
         }
+        (Message::RequestVoteReply { granted, .. }, Role::Candidate) => (Ballot::Vote, *granted),
         (Message::PreVoteReply { .. }, _) => {
             return Some(Election::IgnoresLateAnswer { ballot: Ballot::PreVote, from });
         }
@@ -99,6 +96,7 @@ pub fn count(step: &Step, from: NodeId, reply: &Message) -> Option<Election> {
         }
         _ => return None,
     };
+    let votes = step.old_core.votes()?;
     let agrees = |id| if id == from { is_granted } else { votes.get(&id) == Some(&true) };
     let tally = tally(step, &step.before.configuration, agrees);
     Some(Election::Counts { ballot, from, is_granted, tally })
@@ -110,10 +108,8 @@ fn winning_votes(step: &Step) -> Tally {
         Input::Receive { from, message: Message::RequestVoteReply { .. } } => *from,
         _ => step.after.id,
     };
-    let has_voted = |id| match step.old_core.role_state() {
-        RoleState::Candidate { votes, .. } => votes.get(&id) == Some(&true),
-        _ => false,
-    };
+    let votes = step.old_core.votes().filter(|_| step.before.role == Role::Candidate);
+    let has_voted = |id| votes.is_some_and(|votes| votes.get(&id) == Some(&true));
     tally(step, &step.before.configuration, |id| id == last_voter || has_voted(id))
 }
 
