@@ -69,6 +69,10 @@ enum Command {
         /// Create an empty log, for a node that joins a running cluster.
         #[arg(long, conflicts_with = "initial")]
         join: bool,
+        /// Version of the state machine with which a new cluster begins [default: the newest].
+        #[arg(long, value_name = "N", env = "KVRAFT_MAX_VERSION",
+              value_parser = value_parser!(u16).range(1..))]
+        max_version: Option<u16>,
     },
     /// Run the node until SIGTERM or SIGINT.
     Run(Box<Run>),
@@ -258,11 +262,13 @@ fn main() -> ExitCode {
 #[expect(unsafe_code, reason = "the sidecar of an etcd forks")]
 fn execute(command: Command) -> Result<(), Failure> {
     match command {
-        Command::Init { config: file, initial, .. } => {
+        Command::Init { config: file, initial, max_version, .. } => {
             let config = NodeConfig::read(&file)?;
             StartRecord::of(&config, &file).check_first_log()?;
             Ok(match initial {
-                Some(initial) => kvraft_node::init(&config, &Members::read(&initial)?, &initial),
+                Some(initial) => {
+                    kvraft_node::init(&config, &Members::read(&initial)?, &initial, max_version)
+                }
                 None => kvraft_node::join(&config),
             }?)
         }

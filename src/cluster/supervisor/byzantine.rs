@@ -13,6 +13,7 @@ use kvraft_chaos::Fault;
 use kvraft_config::{ClusterConfig, ClusterDirectory};
 use kvraft_evidence::keys::{PublicKeys, public_keys_file};
 use kvraft_evidence::{EvidenceFile, evidence_file};
+use kvraft_kv::version::LATEST_VERSION;
 use kvraft_types::NodeId;
 
 /// Interval between two searches for new evidence.
@@ -31,7 +32,7 @@ pub(super) fn provide_keys(
         (true, false) if is_new => {
             let nodes = state.live().map(|(id, _)| (id, directory.node(id).path().to_owned()));
             // This copy comes last, so that a supervisor that dies before it starts over.
-            PublicKeys::generate(config.id, &nodes.collect::<BTreeMap<_, _>>())?
+            PublicKeys::generate(config.id, LATEST_VERSION, &nodes.collect::<BTreeMap<_, _>>())?
                 .write(directory.path())
         }
         (true, false) => Err(io::Error::other(format!(

@@ -180,7 +180,7 @@ mod tests {
         let (completed, completions) = mpsc::channel();
         let waker = Box::new(move || _ = completed.send(()));
         let mut disk = FileDisk::open(directory, Durability::Fsync, waker).unwrap();
-        SegmentLog::create(&mut disk, identity, &Configuration::default()).unwrap();
+        SegmentLog::create(&mut disk, identity, &Configuration::default(), &[]).unwrap();
         let options = LogOptions { zero_ahead_bytes: 0, ..LogOptions::default() };
         let (mut log, _) = SegmentLog::open(disk, identity, options).unwrap();
         for number in 1..=count {

@@ -289,7 +289,7 @@ mod tests {
 
     fn created(directory: &Path) {
         let mut disk = FileDisk::open(directory, Durability::Fsync, Box::new(|| {})).unwrap();
-        SegmentLog::create(&mut disk, IDENTITY, &configuration(&[1, 2, 3])).unwrap();
+        SegmentLog::create(&mut disk, IDENTITY, &configuration(&[1, 2, 3]), &[]).unwrap();
     }
 
     #[test]

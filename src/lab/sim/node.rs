@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 use std::time::Duration;
 
+use bytes::Bytes;
+
 use super::SimulatedCore;
 use super::addresses::KnownAddresses;
 use super::schedule::{CrashLoss, RunSettings};
@@ -13,7 +15,7 @@ use kvraft_config::retention::Retention;
 use kvraft_consensus::{Config, Configuration, Lease};
 use kvraft_known_bugs::PeerBug;
 use kvraft_kv::StateMachineOptions;
-use kvraft_kv::version::{FIRST_VERSION, LATEST_VERSION};
+use kvraft_kv::version::{AUTH_VERSION, FIRST_VERSION, LATEST_VERSION};
 use kvraft_limits::Limits;
 use kvraft_replica::{Event, OpenReport, Options, Output, Replica};
 use kvraft_storage::inspect::{Inspection, inspect};
@@ -137,16 +139,21 @@ impl<C: SimulatedCore> Node<C> {
         }
     }
 
-    /// Creates the node's log: with `initial` for a founding member, empty for a node that will
-    /// join.
-    pub fn create_log(&mut self, initial: Option<&Configuration>) -> Result<(), LogError> {
+    /// Creates the node's log: with the configuration and the commands of `initial` for a founding
+    /// member, empty for a node that will join.
+    pub fn create_log(
+        &mut self,
+        initial: Option<(&Configuration, &[Bytes])>,
+    ) -> Result<(), LogError> {
         // A joining node runs the newest program, because the cluster may already rely on it.
         if initial.is_none() {
             self.supports = LATEST_VERSION;
         }
         let identity = Identity { cluster: CLUSTER, node: self.id };
         match initial {
-            Some(initial) => SegmentLog::create(&mut self.disk, identity, initial)?,
+            Some((members, commands)) => {
+                SegmentLog::create(&mut self.disk, identity, members, commands)?
+            }
             None => SegmentLog::create_empty(&mut self.disk, identity)?,
         }
         self.born = true;
@@ -190,6 +197,7 @@ impl<C: SimulatedCore> Node<C> {
             retention: RETENTION,
             machine: StateMachineOptions {
                 supports: self.supports,
+                fixed_version: setting.founding_version.max(AUTH_VERSION),
                 ..StateMachineOptions::default()
             },
             ..Options::new(CLUSTER, config)

@@ -76,6 +76,9 @@ pub struct RunSettings {
     pub lease: bool,
     /// Starts the nodes with a program that knows only the first version of the state machine.
     pub old_programs: bool,
+    /// Version of the state machine with which programs that know it found the cluster.
+    #[serde(default = "first_version")]
+    pub founding_version: u16,
     /// Makes disk syncs do nothing, to test the checks themselves.
     pub lying_disks: bool,
     /// Known bug to enable.
@@ -83,6 +86,10 @@ pub struct RunSettings {
     /// Reports a violated rule at once, not only the harm that results from it: see
     /// [`Properties`](super::properties::Properties).
     pub strict: bool,
+}
+
+fn first_version() -> u16 {
+    kvraft_kv::version::FIRST_VERSION
 }
 
 /// Workload of one client.

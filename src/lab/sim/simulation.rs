@@ -23,6 +23,7 @@ use kvraft_chaos::link::{Link, Policy, set_faults};
 use kvraft_chaos::released::Fault;
 use kvraft_chaos::{FaultId, FaultSpec};
 use kvraft_consensus::{Configuration, Lie};
+use kvraft_kv::founding_commands;
 use kvraft_replica::{Event, PeerMessage};
 use kvraft_types::{Instant, LogIndex, NodeId, Random, RequestId, Term};
 
@@ -132,9 +133,11 @@ impl<C: SimulatedCore> Simulation<C> {
             let mut node = Node::new(id, schedule.seed, &schedule.setting);
             node.limits = schedule.limits();
             if id.0 <= schedule.nodes {
-                node.create_log(Some(&initial))
+                let version = schedule.setting.founding_version.min(node.supports);
+                let commands = founding_commands(C::FAULT_MODEL, Some(version));
+                node.create_log(Some((&initial, &commands)))
                     .map_err(|error| unsound(format!("node {id} cannot be created: {error}")))?;
-                properties.created(id, &initial);
+                properties.created(id, &initial, commands);
             }
             nodes.push(node);
         }

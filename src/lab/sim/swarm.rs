@@ -299,6 +299,7 @@ fn setting(random: &mut Random, options: &SimulationOptions) -> RunSettings {
         hash_every: [1, 16, 1024][random.below(3) as usize],
         lease: false,
         old_programs: false,
+        founding_version: kvraft_kv::version::LATEST_VERSION,
         lying_disks: options.lying_disks,
         bugs: options.bugs,
         strict: options.bugs == EnabledBug::none() && !options.lying_disks,

@@ -1,9 +1,9 @@
 //! Startup phase of a node, in which its cluster may not support all features yet.
 //!
 //! # The problem
-//! A new cluster begins with the oldest version of the state machine. It raises the version within
-//! a second, when its members have heard of each other. A client that calls earlier would get "not
-//! capable" for features that work a moment later.
+//! A node that starts without a snapshot has the oldest version of the state machine, until a
+//! leader says that the raises at the beginning of its log are committed. A client that calls
+//! earlier would get "not capable" for features that work a moment later.
 //!
 //! # The rule
 //! In the startup phase, a call waits until the state machine has the features that it needs. It

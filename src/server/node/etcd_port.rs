@@ -83,10 +83,10 @@ impl<C: WireFormat, D: Disk + 'static> EtcdPort<'_, C, D> {
             Identity { cluster: config.cluster, node: config.node, url: client_url.clone() };
         // The server admits each call itself, so the connections need no shares of their own.
         let backend = Rc::new(GrpcBackend {
-            desk: self.node.in_flight.clone(),
+            in_flight: self.node.in_flight.clone(),
             share: Rc::new(ConnectionShare::prepaid()),
             reads: self.reads.clone(),
-            window: self.node.view.clone(),
+            view: self.node.view.clone(),
             operators: self.node.operators.clone(),
             metrics: self.metrics.clone(),
             identity: Rc::new(identity),

@@ -98,7 +98,7 @@ pub struct EventLoop<C: WireFormat, D: Disk> {
     pub replica: Rc<RefCell<Replica<C, D>>>,
     pub clock: Clock,
     pub inbox: Rc<Inbox<C>>,
-    pub desk: Rc<InFlightRequests>,
+    pub in_flight: Rc<InFlightRequests>,
     pub operators: Rc<InFlightAdminRequests>,
     pub peers: Rc<RefCell<Peers<C>>>,
     pub disk: DiskWaker,
@@ -108,7 +108,7 @@ pub struct EventLoop<C: WireFormat, D: Disk> {
     pub hub: Rc<Hub>,
     pub complaint: LogThrottle,
     /// Logs elections, conflicts and snapshots.
-    pub chronicle: RefCell<StateChangeLog>,
+    pub state_changes: RefCell<StateChangeLog>,
     /// Exports the traces of requests.
     #[cfg(feature = "otel")]
     pub paths: RefCell<super::request_tracing::RequestTracer>,
@@ -154,7 +154,7 @@ impl<C: WireFormat, D: Disk> EventLoop<C, D> {
                 () = timer.as_mut() => {}
             }
         }
-        if !is_idle || timer.is_elapsed() || self.desk.waiting() > 1 {
+        if !is_idle || timer.is_elapsed() || self.in_flight.waiting() > 1 {
             tokio::task::yield_now().await;
         }
         timer.is_elapsed()
@@ -166,7 +166,7 @@ impl<C: WireFormat, D: Disk> EventLoop<C, D> {
         let now = self.clock.now();
         #[cfg(feature = "otel")]
         let began = std::time::SystemTime::now();
-        let limits = &self.desk.budget.limits;
+        let limits = &self.in_flight.budget.limits;
         let mut events = 0;
         if self.disk.take() {
             replica.handle(now, Event::Disk);
@@ -199,7 +199,7 @@ impl<C: WireFormat, D: Disk> EventLoop<C, D> {
             self.hub.moved(machine.watchable_revision());
             self.hub.report_rights(machine.auth().generation());
         }
-        if self.chronicle.borrow_mut().has_found_loss(&replica) {
+        if self.state_changes.borrow_mut().has_found_loss(&replica) {
             self.metrics.found_corrupt(1);
         }
         let (mut leader, mut position) = (replica.leader(), replica.position());
@@ -211,12 +211,12 @@ impl<C: WireFormat, D: Disk> EventLoop<C, D> {
         }
         #[cfg(feature = "otel")]
         self.paths.borrow_mut().turn(began, &replica);
-        self.desk.report_leader(leader.map(|_| replica.term()));
+        self.in_flight.report_leader(leader.map(|_| replica.term()));
         drop(replica);
         if let Some(after_turn) = self.inbox.after_turn.0.get() {
             after_turn();
         }
-        self.chronicle.borrow_mut().turn(position);
+        self.state_changes.borrow_mut().turn(position);
         self.metrics.turn(events as u64, &samples, leader);
         notices.iter().for_each(|notice| self.report_snapshot(notice));
         self.dispatch_outputs(outputs);
@@ -260,7 +260,7 @@ impl<C: WireFormat, D: Disk> EventLoop<C, D> {
                     }
                     peers.send(now, to, message);
                 }
-                Output::Reply { ticket, response } => self.desk.answer(ticket, response),
+                Output::Reply { ticket, response } => self.in_flight.answer(ticket, response),
                 Output::OrderDone { ticket, result } => self.operators.answer(ticket, result),
                 Output::Configuration(configuration) => {
                     let members: Vec<_> =
@@ -296,7 +296,7 @@ impl<C: WireFormat, D: Disk> EventLoop<C, D> {
     fn poll_shutdown(&self) {
         if self.stop.may_refuse() && self.stopping_since.get().is_none() {
             self.stopping_since.set(Some(TokioInstant::now()));
-            self.desk.close();
+            self.in_flight.close();
             self.operators.close();
             self.inbox.push(Event::Stop);
             self.stop.take();
@@ -308,14 +308,14 @@ impl<C: WireFormat, D: Disk> EventLoop<C, D> {
         let Some(since) = self.stopping_since.get() else { return false };
         if since.elapsed() >= STOP_GRACE {
             tracing::warn!(
-                unanswered = self.desk.waiting(),
+                unanswered = self.in_flight.waiting(),
                 "stopping with work still unfinished after {STOP_GRACE:?}"
             );
             return true;
         }
         let replica = self.replica.borrow();
         let status = replica.status().consensus;
-        self.desk.waiting() == 0
+        self.in_flight.waiting() == 0
             && !replica.is_handing_over()
             && self.inbox.is_empty()
             && status.durable_index == status.last_index

@@ -35,10 +35,10 @@ use kvraft_types::{LeaseId, NodeId, Revision, Term};
 
 /// Backend of the connections on the replica's thread.
 pub struct GrpcBackend<C: WireFormat, D: Disk> {
-    pub desk: Rc<InFlightRequests>,
+    pub in_flight: Rc<InFlightRequests>,
     pub share: Rc<ConnectionShare>,
     pub reads: Rc<ReadBatcher>,
-    pub window: Rc<NodeView<C, D>>,
+    pub view: Rc<NodeView<C, D>>,
     pub operators: Rc<InFlightAdminRequests>,
     pub metrics: Rc<ClientMetrics>,
     pub identity: Rc<Identity>,
@@ -53,9 +53,9 @@ impl<C: WireFormat, D: Disk> GrpcBackend<C, D> {
     fn allowance(&self, request: &Request, timeout: Duration) -> Duration {
         match request {
             Request::Write { command }
-                if timeout >= CALL_TIMEOUT && self.window.replica.borrow().leader().is_some() =>
+                if timeout >= CALL_TIMEOUT && self.view.replica.borrow().leader().is_some() =>
             {
-                let allowance = write_allowance(command.len() + self.desk.large_write_bytes());
+                let allowance = write_allowance(command.len() + self.in_flight.large_write_bytes());
                 allowance.min(MAX_TIMEOUT.saturating_sub(timeout))
             }
             _ => Duration::ZERO,
@@ -69,13 +69,13 @@ impl<C: WireFormat, D: Disk + 'static> Backend for GrpcBackend<C, D> {
         let mut session = None;
         if C::FAULT_MODEL.capabilities().signatures
             && let Request::Write { command } = &mut request
-            && let Some(machine) = self.window.replica.borrow().state()
-            && let Some((own, signed)) = self.desk.own_sessions.sign(command, machine)
+            && let Some(machine) = self.view.replica.borrow().state()
+            && let Some((own, signed)) = self.in_flight.own_sessions.sign(command, machine)
         {
-            (session, *command) = (Some((own, Rc::clone(&self.desk))), signed);
+            (session, *command) = (Some((own, Rc::clone(&self.in_flight))), signed);
         }
         let timeout = timeout + self.allowance(&request, timeout);
-        let asked = self.desk.request(&self.share, request, timeout);
+        let asked = self.in_flight.request(&self.share, request, timeout);
         let throttle = Rc::clone(&self.complaint);
         let answered = async move {
             let mut response = asked.await;
@@ -97,8 +97,8 @@ impl<C: WireFormat, D: Disk + 'static> Backend for GrpcBackend<C, D> {
     ) -> LocalBoxFuture<'static, Result<Option<Answer>, Response>> {
         let reads = ReplicaReads {
             batcher: Rc::clone(&self.reads),
-            view: Rc::clone(&self.window),
-            in_flight: Rc::clone(&self.desk),
+            view: Rc::clone(&self.view),
+            in_flight: Rc::clone(&self.in_flight),
             share: Rc::clone(&self.share),
         };
         look(reads, &self.metrics, self.identity.node, query, consistency, timeout)
@@ -109,7 +109,7 @@ impl<C: WireFormat, D: Disk + 'static> Backend for GrpcBackend<C, D> {
     }
 
     fn status(&self) -> ReplicaStatus {
-        self.window.status()
+        self.view.status()
     }
 
     fn order(
@@ -128,36 +128,36 @@ impl<C: WireFormat, D: Disk + 'static> Backend for GrpcBackend<C, D> {
     }
 
     fn state(&self) -> Option<StateMachine> {
-        self.window.replica.borrow().with_state(StateMachine::clone)
+        self.view.replica.borrow().with_state(StateMachine::clone)
     }
 
     fn inspect(&self, look: &mut dyn FnMut(&StateMachine)) {
-        self.window.replica.borrow().with_state(look);
+        self.view.replica.borrow().with_state(look);
     }
 
     fn is_learner(&self) -> bool {
-        self.window.replica.borrow().is_learner()
+        self.view.replica.borrow().is_learner()
     }
 
     fn open_snapshot(&self) -> Result<SnapshotBytes, String> {
-        let file = SnapshotFile::newest(&self.window.config.directory)?;
+        let file = SnapshotFile::newest(&self.view.config.directory)?;
         Ok(file.into_bytes())
     }
 
     fn leader(&self) -> Option<NodeId> {
-        self.window.replica.borrow().leader()
+        self.view.replica.borrow().leader()
     }
 
     fn term(&self) -> Term {
-        self.window.replica.borrow().term()
+        self.view.replica.borrow().term()
     }
 
     fn quota(&self) -> Quota {
-        self.window.config.quota
+        self.view.config.quota
     }
 
     fn leases(&self) -> (Revision, Vec<LeaseId>) {
-        self.window.replica.borrow().leases()
+        self.view.replica.borrow().leases()
     }
 
     fn identity(&self) -> &Identity {
@@ -169,11 +169,11 @@ impl<C: WireFormat, D: Disk + 'static> Backend for GrpcBackend<C, D> {
     }
 
     fn progress_interval(&self) -> Duration {
-        Duration::from_millis(self.window.config.clients.watch_progress_millis)
+        Duration::from_millis(self.view.config.clients.watch_progress_millis)
     }
 
     fn max_connections(&self) -> Option<usize> {
-        Some(connection_limit::max_connections(self.window.config.clients.max_connections))
+        Some(connection_limit::max_connections(self.view.config.clients.max_connections))
     }
 }
 
@@ -198,12 +198,12 @@ impl<C: WireFormat, D: Disk> Source for ServedState<C, D> {
 
 /// Source of the changes that watches report.
 pub struct WatchSource<C: WireFormat, D: Disk> {
-    pub window: Rc<NodeView<C, D>>,
+    pub view: Rc<NodeView<C, D>>,
 }
 
 impl<C: WireFormat, D: Disk> Source for WatchSource<C, D> {
     fn look(&self, look: &mut dyn FnMut(&StateMachine)) {
-        if let Some(machine) = self.window.replica.borrow().state() {
+        if let Some(machine) = self.view.replica.borrow().state() {
             look(machine);
         }
     }

@@ -5,11 +5,18 @@ use std::path::Path;
 use super::keys::NodeKeys;
 use super::{DirectoryLock, NodeError};
 use kvraft_config::{Members, NodeConfig};
+use kvraft_kv::founding_commands;
 use kvraft_storage::{FileDisk, Identity, SegmentLog};
 
 /// Creates the log of the node that `config` describes. Its first entry contains `members`, which
 /// were read from `file`. Fails if there is a log already, because a node is initialised only once.
-pub fn init(config: &NodeConfig, members: &Members, file: &Path) -> Result<(), NodeError> {
+/// The cluster begins with the newest state machine, or with `max_version`.
+pub fn init(
+    config: &NodeConfig,
+    members: &Members,
+    file: &Path,
+    max_version: Option<u16>,
+) -> Result<(), NodeError> {
     if !members.member.iter().any(|member| member.id == config.node) {
         return Err(NodeError::NotAMember { node: config.node, file: file.to_owned() });
     }
@@ -23,7 +30,8 @@ pub fn init(config: &NodeConfig, members: &Members, file: &Path) -> Result<(), N
     let directory = config.directory.join("log");
     let mut disk = FileDisk::open(&directory, config.durability, Box::new(|| {}))?;
     let identity = Identity { cluster: config.cluster, node: config.node };
-    SegmentLog::create(&mut disk, identity, &founding)
+    let commands = founding_commands(config.consensus.fault_model(), max_version);
+    SegmentLog::create(&mut disk, identity, &founding, &commands)
         .map_err(|source| NodeError::Log { directory, source })
 }
 

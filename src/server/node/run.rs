@@ -118,7 +118,7 @@ pub(super) async fn run_node<C: WireFormat>(
         replica: node.view.replica.clone(),
         clock: node.view.clock.clone(),
         inbox: node.inbox.clone(),
-        desk: node.in_flight.clone(),
+        in_flight: node.in_flight.clone(),
         operators: node.operators.clone(),
         peers: node.peers.clone(),
         disk: disk_waker,
@@ -126,7 +126,7 @@ pub(super) async fn run_node<C: WireFormat>(
         metrics: node.metrics.clone(),
         hub: node.hub.clone(),
         complaint: log_throttle(),
-        chronicle: RefCell::new(StateChangeLog::new(context)),
+        state_changes: RefCell::new(StateChangeLog::new(context)),
         #[cfg(feature = "otel")]
         paths: RefCell::new(super::request_tracing::RequestTracer::new(node.config.node)),
         stopping_since: Cell::new(None),
@@ -199,7 +199,11 @@ fn open<C: WireFormat>(
     injector.set(table.disk_faults(steady_millis()));
     let announcement = announcement(&config, host);
     let client_url = announcement.client_urls.first().cloned().unwrap_or_default();
-    let options = Options { announcement: Some(announcement), ..options(&config, &budget.limits) };
+    let mut options =
+        Options { announcement: Some(announcement), ..options(&config, &budget.limits) };
+    if let Some(keys) = &keys {
+        options.machine.fixed_version = keys.public.state_machine;
+    }
     #[cfg(feature = "museum")]
     let options =
         options.with_bugs(super::known_bug::from_environment().map_err(NodeError::Museum)?);
@@ -251,7 +255,7 @@ fn open<C: WireFormat>(
     let may_serve = Box::new(move || serving.borrow().has_passed_barrier());
     faults.on_lies(move |lies| signing.borrow_mut().set_signer(signer(&consensus, lies)));
     let view = Rc::new(NodeView { replica, clock, config: config.clone(), faults: faults.clone() });
-    let changes = Rc::new(WatchSource { window: view.clone() });
+    let changes = Rc::new(WatchSource { view: view.clone() });
     // The budget takes the place of the limits that are set to the maximum.
     let watches = budget.limits.watches;
     let hub = HubOptions { watches, range_bytes: usize::MAX, ..HubOptions::default() };

@@ -26,8 +26,17 @@ pub fn secret_key_file(directory: &Path) -> PathBuf {
 #[serde(deny_unknown_fields)]
 pub struct PublicKeys {
     pub cluster: ClusterId,
+    /// Version of the cluster's state machine, which never changes. The log cannot hold it,
+    /// because a repair may remove everything but the members. Evidence does not need it.
+    #[serde(default = "unrecorded_version", skip_serializing)]
+    pub state_machine: u16,
     /// Ed25519 keys in hexadecimal, by node number.
     pub keys: BTreeMap<String, String>,
+}
+
+/// Returns the version of a cluster whose file names none.
+fn unrecorded_version() -> u16 {
+    6
 }
 
 /// Contents of a node's secret file.
@@ -41,6 +50,7 @@ impl PublicKeys {
     /// Draws a key for each node and writes the files into the node's directory.
     pub fn generate(
         cluster: ClusterId,
+        state_machine: u16,
         directories: &BTreeMap<NodeId, PathBuf>,
     ) -> io::Result<PublicKeys> {
         let mut keys = BTreeMap::new();
@@ -50,7 +60,7 @@ impl PublicKeys {
             replace_file(&secret_key_file(directory), text.as_bytes())?;
             keys.insert(id.to_string(), hex::encode(Ed25519::public_key(secret)));
         }
-        let public = PublicKeys { cluster, keys };
+        let public = PublicKeys { cluster, state_machine, keys };
         directories.values().try_for_each(|directory| public.write(directory))?;
         Ok(public)
     }
@@ -61,8 +71,8 @@ impl PublicKeys {
             self.keys.iter().map(|(id, key)| format!("{id} = \"{key}\"\n")).collect();
         let text = format!(
             "# Public keys of the nodes. They never change, and anyone may have a copy.\n\
-             cluster = {}\n\n[keys]\n{keys}",
-            self.cluster
+             cluster = {}\nstate_machine = {}\n\n[keys]\n{keys}",
+            self.cluster, self.state_machine
         );
         replace_file(&public_keys_file(directory), text.as_bytes())
     }

@@ -96,7 +96,7 @@ impl EvidenceFile {
     /// Returns the evidence if it holds under `keys`. Anyone can make up a file that holds under
     /// its own keys, so these should come from a trusted source.
     pub fn verify(&self, keys: &PublicKeys) -> Result<Evidence, String> {
-        if *keys != self.public_keys {
+        if keys.cluster != self.public_keys.cluster || keys.keys != self.public_keys.keys {
             return Err(format!("it is for other keys than those of cluster {}", keys.cluster));
         }
         let evidence = Evidence { votes: [self.votes[0].decode()?, self.votes[1].decode()?] };

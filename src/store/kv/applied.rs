@@ -16,9 +16,6 @@ use kvraft_consensus::{
 };
 use kvraft_types::{LeaseId, LogIndex, Revision, Term};
 
-/// Version of the state machine in a cluster that cannot raise it.
-const FIXED_VERSION: u16 = 6;
-
 /// Size that no entry of a revocation exceeds, even with a session, a caller and a signature.
 const MAX_REVOCATION_BYTES: usize = 4096;
 
@@ -57,7 +54,7 @@ impl AppliedState {
     pub fn new(options: StateMachineOptions, model: FaultModel) -> AppliedState {
         let (mut machine, capabilities) = (StateMachine::with(options), model.capabilities());
         if !capabilities.upgrades {
-            machine.start_at(FIXED_VERSION);
+            machine.start_at(options.fixed_version);
         }
         let configuration = Configuration::default();
         AppliedState { machine, capabilities, term: Term(0), configuration, staged: None }

@@ -10,9 +10,9 @@ use bytes::Bytes;
 use super::auth::{
     AuthOperation, PasswordHash, Permission, PermissionKind, Record, User, validate_name,
 };
-use super::limits::{MAX_LEASE_TTL, MAX_REQUEST_BYTES};
+use super::limits::MAX_LEASE_TTL;
 use super::revision_bump::MAX_REVISION;
-use super::version::{AUTH_VERSION, FIRST_VERSION, LARGE_REQUESTS_VERSION};
+use super::version::LATEST_VERSION;
 use super::{KeyValue, StateMachine};
 use kvraft_types::{LeaseId, LogIndex, Revision};
 
@@ -28,9 +28,7 @@ impl Import {
     /// Begins a state as of the entry `applied`.
     pub fn new(applied: LogIndex) -> Import {
         let mut machine = StateMachine { applied, ..StateMachine::new() };
-        for version in FIRST_VERSION + 1..=AUTH_VERSION {
-            machine.raise(version).expect("each version follows the previous one");
-        }
+        machine.start_at(LATEST_VERSION);
         Import { machine, changes: Vec::new(), detached: BTreeMap::new() }
     }
 
@@ -103,10 +101,6 @@ impl Import {
     /// Returns the state, whose history begins at `compacted`.
     pub fn finish(self, compacted: Option<Revision>) -> Result<StateMachine, String> {
         let Import { mut machine, mut changes, detached } = self;
-        // Older programs can read the state unless it has a value that they would refuse.
-        if changes.iter().any(|change| change.key.len() + change.value.len() > MAX_REQUEST_BYTES) {
-            machine.start_at(LARGE_REQUESTS_VERSION);
-        }
         detached.into_values().for_each(|index| changes[index].lease = LeaseId(0));
         let (mut sub, mut written) = (0, BTreeSet::new());
         for change in changes {

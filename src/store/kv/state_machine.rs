@@ -46,6 +46,9 @@ pub fn enabled_bug(machine: &StateMachine) -> EnabledBug {
 pub struct StateMachineOptions {
     /// Newest [`version`](super::version) that the program supports.
     pub supports: u16,
+    /// Version of a cluster that cannot raise it, because its members may lie. All replicas must
+    /// agree on it.
+    pub fixed_version: u16,
     /// Limits of sessions. All replicas of a cluster must agree on them.
     pub sessions: SessionLimits,
     /// Known bugs that the simulator enables. See [`kvraft_known_bugs`].
@@ -56,8 +59,13 @@ pub struct StateMachineOptions {
 
 impl Default for StateMachineOptions {
     fn default() -> StateMachineOptions {
-        let (supports, sessions) = (LATEST_VERSION, SESSION_LIMITS);
-        StateMachineOptions { supports, sessions, bugs: EnabledBug::none(), replica: 0 }
+        StateMachineOptions {
+            supports: LATEST_VERSION,
+            fixed_version: LATEST_VERSION,
+            sessions: SESSION_LIMITS,
+            bugs: EnabledBug::none(),
+            replica: 0,
+        }
     }
 }
 

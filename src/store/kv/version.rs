@@ -41,7 +41,8 @@
 //!    not slow down clients. The leader proposes entries that sweep the rest.
 //! 8. A command may be as large as any node's settings allow ([`limits`](super::limits)).
 
-/// Version of a new machine, before its log raises it.
+/// Version of a machine before the first entry of its log. A new log begins with the
+/// [raises](super::founding_commands) to the newest one.
 pub const FIRST_VERSION: u16 = 1;
 
 /// Newest version that this program supports.

@@ -36,7 +36,7 @@ impl Node {
         let (node, cluster) = (NodeId(1), ClusterId(7));
         let initial = Configuration { voters: [node].into(), ..Configuration::default() };
         let mut disk = MemoryDisk::new();
-        SegmentLog::create(&mut disk, Identity { cluster, node }, &initial).unwrap();
+        SegmentLog::create(&mut disk, Identity { cluster, node }, &initial, &[]).unwrap();
         let mut node = Node::start(disk, stopwatch);
         while node.replica.machine().version() < node.replica.machine().supports() {
             node.wait();

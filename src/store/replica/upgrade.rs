@@ -11,8 +11,7 @@
 //! the next version once *all* members, learners included, have reported within the last seconds
 //! that they support it. Once the cluster is up to date, no reports are sent.
 //!
-//! A new cluster therefore reaches the latest version a few round trips after its first election,
-//! before clients can need anything that an older version refuses.
+//! A new cluster needs no reports: its logs [begin with the raises](kvraft_kv::founding_commands).
 //!
 //! An operator can hold a version back, to keep the way to the older program open. A replica that
 //! is held neither reports nor proposes anything above its limit, so one such member is enough.

@@ -62,14 +62,16 @@ pub struct SegmentLog<D: Disk> {
 }
 
 impl<D: Disk> SegmentLog<D> {
-    /// Creates the log of a founding member, with `initial` as entry 1 of term 1. Fails if a log
-    /// exists. A crash during the creation leaves no log, and the call can be repeated.
+    /// Creates the log of a founding member, with `initial` and then `commands` as the entries of
+    /// term 1. Fails if a log exists. A crash during the creation leaves no log, and the call can
+    /// be repeated.
     pub fn create(
         disk: &mut D,
         identity: Identity,
         initial: &Configuration,
+        commands: &[Bytes],
     ) -> Result<(), LogError> {
-        recovery::create(disk, identity, Some(initial))
+        recovery::create(disk, identity, Some((initial, commands)))
     }
 
     /// Creates a log without entries for a node that joins a running cluster; the leader fills it.

@@ -53,7 +53,7 @@ pub struct RecoveredLog {
 pub fn create<D: Disk>(
     disk: &mut D,
     identity: Identity,
-    initial: Option<&Configuration>,
+    initial: Option<(&Configuration, &[Bytes])>,
 ) -> Result<(), LogError> {
     let files = list(disk)?;
     if let Some((file, _)) = files.iter().find(|(name, _)| parse_segment_name(name).is_some()) {
@@ -73,11 +73,14 @@ pub fn create<D: Disk>(
     let mut group =
         GroupEncoder::begin(&mut buffer, Salt::new(identity, sequence), 0, Some(empty.summary()));
     encode_opening_records(&mut group, &empty);
-    if let Some(initial) = initial {
+    if let Some((configuration, commands)) = initial {
         // Part of the opening group, which is durable before the file has its name. So a log
-        // without its first entry never exists.
+        // without its first entries never exists.
         let kind = RecordKind::Entry(EntryKind::Configuration);
-        group.record(kind, Term(1), first_index, &codec::encode_configuration(initial));
+        group.record(kind, Term(1), first_index, &codec::encode_configuration(configuration));
+        for (index, command) in (first_index.next().0..).zip(commands) {
+            group.record(RecordKind::Entry(EntryKind::Command), Term(1), LogIndex(index), command);
+        }
     }
     group.finish();
 

@@ -70,6 +70,7 @@ fn schedule(nodes: u64, seed: u64) -> Schedule {
         hash_every: 16,
         lease: false,
         old_programs: false,
+        founding_version: kvraft_kv::version::LATEST_VERSION,
         lying_disks: false,
         bugs: EnabledBug::none(),
         strict: true,

@@ -26,7 +26,7 @@ fn write_log(directory: &Path) -> SegmentLog<FileDisk> {
     let identity = Identity { cluster: ClusterId(0xc1), node: NodeId(3) };
     let members =
         Configuration { voters: (1..=3).map(NodeId).collect(), ..Configuration::default() };
-    SegmentLog::create(&mut disk, identity, &members).unwrap();
+    SegmentLog::create(&mut disk, identity, &members, &[]).unwrap();
     let options = LogOptions { segment_bytes: 4096, ..LogOptions::default() };
     let (mut log, _) = SegmentLog::open(disk, identity, options).unwrap();
     for seq in 1..=40 {

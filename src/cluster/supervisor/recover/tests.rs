@@ -121,7 +121,7 @@ fn planning_changes_nothing_and_recovery_backs_up_files_first() {
         let log = place.log_directory();
         let mut disk = FileDisk::open(&log, Durability::Fsync, Box::new(|| {})).unwrap();
         let identity = Identity { cluster: config.id, node: id };
-        SegmentLog::create(&mut disk, identity, &state.members().configuration()).unwrap();
+        SegmentLog::create(&mut disk, identity, &state.members().configuration(), &[]).unwrap();
         state.nodes.get_mut(&id).unwrap().initialised = true;
     }
     state.write(&directory.supervisor_json()).unwrap();

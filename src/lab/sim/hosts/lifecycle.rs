@@ -14,7 +14,7 @@ use kvraft_hosts::replacement::{self, Candidate};
 use kvraft_hosts::review::{Verdict, review, stays_removed};
 use kvraft_hosts::{Answer, Description, Founder, HostState, admission};
 use kvraft_known_bugs::HostBug;
-use kvraft_kv::Announcement;
+use kvraft_kv::{Announcement, founding_commands};
 use kvraft_protocol::{AdminRequest, MemberRequest, Request};
 use kvraft_replica::{Event, Options, Replica};
 use kvraft_storage::{Crash, Identity, LogOptions, MemoryDisk, SegmentLog};
@@ -207,7 +207,9 @@ impl<C: SimulatedCore> World<C> {
         };
         let (mut disk, identity) =
             (MemoryDisk::new(), Identity { cluster, node: NodeId(at as u64 + 1) });
-        SegmentLog::create(&mut disk, identity, &founding(&founders)).expect("the disk is empty");
+        let commands = founding_commands(C::FAULT_MODEL, None);
+        SegmentLog::create(&mut disk, identity, &founding(&founders), &commands)
+            .expect("the disk is empty");
         let (record, history) = (GenerationRecord::default(), cluster.0 as usize);
         self.hosts[at].log = Some(Log { disk, identity, founders, record, history });
         self.hosts[at].remembered = Some(cluster);

@@ -138,11 +138,14 @@ pub struct LogModel {
 }
 
 impl LogModel {
-    /// Creates the log of a founding member, which has one entry.
-    pub fn born(first: &Payload) -> LogModel {
+    /// Creates the log of a founding member, whose entries have term 1.
+    pub fn born(payloads: impl Iterator<Item = Payload>) -> LogModel {
         let mut log = Log::default();
-        let chain = Chain::default().then(LogIndex(1), Term(1), first);
-        log.entries.push_back((Term(1), chain));
+        let mut chain = Chain::default();
+        for (index, payload) in (1..).zip(payloads) {
+            chain = chain.then(LogIndex(index), Term(1), &payload);
+            log.entries.push_back((Term(1), chain));
+        }
         LogModel { held: log.clone(), durable: log, ..LogModel::default() }
     }
 

@@ -102,10 +102,10 @@ impl<C: SimulatedCore> Properties<C> {
         }
     }
 
-    /// Adds a founding member, whose log has one entry.
-    pub fn created(&mut self, id: NodeId, initial: &Configuration) {
-        let payload = Payload::Configuration(initial.clone());
-        let mut model = LogModel::born(&payload);
+    /// Adds a founding member, whose log has `initial` and then `commands`.
+    pub fn created(&mut self, id: NodeId, initial: &Configuration, commands: Vec<Bytes>) {
+        let first = std::iter::once(Payload::Configuration(initial.clone()));
+        let mut model = LogModel::born(first.chain(commands.into_iter().map(Payload::Command)));
         model.durable.hard = C::term_and_vote(&C::HardState::default());
         model.held = model.durable.clone();
         self.logs.insert(id, model);

@@ -30,7 +30,7 @@ fn node(has_keys: bool) -> Node<Simplex> {
     let setting = schedule().setting;
     let mut node = Node::<Simplex>::new(NodeId(1), 1, &setting);
     let voters = (1..=4).map(NodeId).collect();
-    node.create_log(Some(&Configuration { voters, ..Default::default() })).unwrap();
+    node.create_log(Some((&Configuration { voters, ..Default::default() }, &[]))).unwrap();
     node.open(Instant::default(), &setting).unwrap();
     if has_keys {
         node.replica.as_mut().unwrap().set_signer(Some(Box::new(keys(node.id))));

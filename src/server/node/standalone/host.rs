@@ -20,6 +20,7 @@ use kvraft_discovery::survey::Surveyor;
 use kvraft_hosts::description::Generation;
 use kvraft_hosts::generation::GenerationRecord;
 use kvraft_hosts::{Description, HostState, enrolment, join};
+use kvraft_kv::founding_commands;
 use kvraft_net::tls::{Credentials, TlsFiles, check_usages, use_for_host};
 use kvraft_node_files::DataDirectory;
 use kvraft_node_files::Membership;
@@ -231,6 +232,7 @@ impl Host {
         &self,
         membership: &Membership,
         generation: Generation,
+        max_version: Option<u16>,
     ) -> Result<(), HostError> {
         self.set_log_aside()?;
         self.data.set_membership(membership)?;
@@ -239,9 +241,10 @@ impl Host {
         let disk = FileDisk::open(&directory, self.config.durability, Box::new(|| {}));
         let mut disk = disk.map_err(NodeError::from)?;
         self.data.set_generation(&GenerationRecord { generation, ..Default::default() })?;
+        let commands = founding_commands(self.config.consensus.fault_model(), max_version);
         let created = match founding.voters.is_empty() {
             true => SegmentLog::create_empty(&mut disk, membership.identity()),
-            false => SegmentLog::create(&mut disk, membership.identity(), &founding),
+            false => SegmentLog::create(&mut disk, membership.identity(), &founding, &commands),
         };
         created.map_err(|source| NodeError::Log { directory, source })?;
         self.cluster_file.remember(membership.cluster)

@@ -93,7 +93,10 @@ impl Lobby {
 
     /// Waits until this empty host has an id, and creates its log. Returns `None` if another
     /// program asks for the data first.
-    pub async fn enrol(&mut self) -> Result<Option<Membership>, HostError> {
+    pub async fn enrol(
+        &mut self,
+        max_version: Option<u16>,
+    ) -> Result<Option<Membership>, HostError> {
         // A host that got an id and could not create its log would ask for another at each start.
         let needed = self.host.config.segment_bytes;
         while self.host.data.free_bytes().is_some_and(|free| free < needed) {
@@ -108,7 +111,7 @@ impl Lobby {
                     self.waiting.description.take();
                     return self
                         .host
-                        .initialise(&membership, generation)
+                        .initialise(&membership, generation, max_version)
                         .map(|()| Some(membership));
                 }
                 Err(reason) => self.wait(reason).await?,

@@ -108,7 +108,7 @@ async fn run_once(
             (Some(membership), None) => {
                 (lobby.clear(&membership).await?.then_some(membership), false)
             }
-            (None, _) => (lobby.enrol().await?, true),
+            (None, _) => (lobby.enrol(launch.options.max_version).await?, true),
         };
         lobby.close().await;
         Ok::<_, HostError>((lock, membership, is_new))

@@ -52,7 +52,7 @@ fn a_log_on_a_real_disk_is_recovered_intact() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("log");
         let (mut files, wakes) = disk(&path, durability);
-        SegmentLog::create(&mut files, IDENTITY, &members(3)).unwrap();
+        SegmentLog::create(&mut files, IDENTITY, &members(3), &[]).unwrap();
         let (mut log, _) = SegmentLog::open(files, IDENTITY, options()).unwrap();
         append(&mut log, &wakes, 2, 300);
         let status = log.status();
@@ -116,7 +116,7 @@ fn drop_unsynced_mode_loses_unsynced_bytes_on_exit() {
 fn drop_unsynced_mode_keeps_only_durable_writes() {
     let directory = tempfile::tempdir().unwrap();
     let (mut files, wakes) = disk(directory.path(), Durability::FsyncDropUnsynced);
-    SegmentLog::create(&mut files, IDENTITY, &members(3)).unwrap();
+    SegmentLog::create(&mut files, IDENTITY, &members(3), &[]).unwrap();
     let (mut log, _) = SegmentLog::open(files, IDENTITY, options()).unwrap();
     append(&mut log, &wakes, 2, 20);
     // A write without its sync, like that of a log that forgot to sync.

@@ -253,8 +253,8 @@ fn a_log_is_created_once_and_a_missing_one_is_reported() {
     assert_eq!(open(&disk).map(|_| ()).unwrap_err(), LogError::NotInitialised);
     let next = Operation::Create { file: NEXT_FILE.to_owned(), size: 10 };
     disk.execute(next).unwrap();
-    SegmentLog::create(&mut disk, IDENTITY, &members(3)).unwrap();
-    let again = SegmentLog::create(&mut disk, IDENTITY, &members(3));
+    SegmentLog::create(&mut disk, IDENTITY, &members(3), &[]).unwrap();
+    let again = SegmentLog::create(&mut disk, IDENTITY, &members(3), &[]);
     assert!(matches!(again, Err(LogError::Exists { .. })), "{again:?}");
     let (mut log, recovered) = opened(&disk);
     assert_eq!(recovered.configurations, vec![(LogIndex(1), members(3))]);

@@ -151,7 +151,7 @@ fn a_file_that_has_lost_only_unused_space_heals_without_peers() {
 fn a_new_log_ignores_the_marker_of_a_deleted_one() {
     let mut disk = filled(COMMANDS);
     segments(&disk).iter().for_each(|(name, _)| disk.remove(name));
-    SegmentLog::create(&mut disk, IDENTITY, &members(3)).unwrap();
+    SegmentLog::create(&mut disk, IDENTITY, &members(3), &[]).unwrap();
     assert_eq!(opened(&disk).1.last_index, LogIndex(1));
 }
 

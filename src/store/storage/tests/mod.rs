@@ -73,7 +73,7 @@ pub(super) fn entries(seq: u64, entries: Vec<Entry>) -> Persist<Hard> {
 /// Returns a disk with a new log.
 fn new_disk() -> MemoryDisk {
     let mut disk = MemoryDisk::new();
-    SegmentLog::create(&mut disk, IDENTITY, &members(3)).unwrap();
+    SegmentLog::create(&mut disk, IDENTITY, &members(3), &[]).unwrap();
     disk
 }
 

@@ -87,7 +87,7 @@ fn mutated_log(script: &mut Script<'_>) -> MemoryDisk {
     let mut disk = MemoryDisk::new();
     let voters = [NodeId(1), NodeId(2), NodeId(3)].into();
     let first = Configuration { voters, ..Configuration::default() };
-    let _ = SegmentLog::create(&mut disk, IDENTITY, &first);
+    let _ = SegmentLog::create(&mut disk, IDENTITY, &first, &[]);
     if let Ok((mut log, _)) = SegmentLog::open(disk.handle(), IDENTITY, options()) {
         for seq in 1..=u64::from(script.below(12)) {
             let entry = command(LogIndex(1 + seq), Term(1 + seq / 3), &[seq as u8; 200]);

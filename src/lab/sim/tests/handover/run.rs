@@ -69,6 +69,7 @@ fn settings(bugs: EnabledBug) -> RunSettings {
         hash_every: 1 << 20,
         lease: false,
         old_programs: false,
+        founding_version: kvraft_kv::version::LATEST_VERSION,
         lying_disks: false,
         bugs,
         strict: false,

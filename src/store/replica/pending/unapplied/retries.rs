@@ -39,7 +39,7 @@ impl Group {
         let initial = Configuration { voters, ..Configuration::default() };
         let node = |id| {
             let mut disk = MemoryDisk::new();
-            SegmentLog::create(&mut disk, Identity { cluster: CLUSTER, node: id }, &initial)
+            SegmentLog::create(&mut disk, Identity { cluster: CLUSTER, node: id }, &initial, &[])
                 .unwrap();
             let options = Options::new(CLUSTER, Config::new(id, id.0));
             (id, (Replica::open(now, options, disk.handle()).unwrap().0, disk))

@@ -35,7 +35,7 @@ impl RunningLog {
         let (sender, wakes) = channel();
         let waker = Box::new(move || _ = sender.send(()));
         let mut disk = FileDisk::open(&root.path().join("log"), durability, waker).unwrap();
-        SegmentLog::create(&mut disk, IDENTITY, &members(3)).unwrap();
+        SegmentLog::create(&mut disk, IDENTITY, &members(3), &[]).unwrap();
         let (mut log, _) = SegmentLog::open(disk, IDENTITY, options()).unwrap();
         keep_entries_after(&mut log, LogIndex(1), usize::MAX);
         let mut running = RunningLog { root, log, wakes };
