@@ -75,7 +75,7 @@ controllers: ## Test `chaos test --kubernetes` with real controllers (TESTS="-k 
 envtest: ## Search a controller of controller-runtime through its envtest suite
 	@bash ops/make/test/envtest.sh
 
-upgrade: ## Upgrade a running cluster under load (RELEASE=794f372, or an older one)
+upgrade: ## Upgrade a running cluster of the latest release under load
 	@bash ops/make/test/upgrade.sh
 
 dashboards: ## Check the dashboards against Grafana's published types

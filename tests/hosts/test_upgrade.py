@@ -19,7 +19,7 @@ class Upgrade(HostsTest):
         self.scheme, addresses = "http", self.network.addresses
         for variable in "KVRAFT_CACERT", "KVRAFT_CERT", "KVRAFT_KEY":
             del self.environment[variable]
-        # 030d7f8 reaches peers by address, and serves other hosts only its native API.
+        # A node with a configuration file serves other hosts only its native API.
         self.environment["KVRAFT_ENDPOINTS"] = ",".join(
             f"tcp:{it}:2379" for it in addresses.values()
         )

@@ -1,19 +1,12 @@
 #!/usr/bin/env bash
-# make upgrade: a running cluster of a released version is upgraded to this one, node by node, while
-# clients of both versions work and their histories are checked. RELEASE is 794f372 (the default)
-# or an earlier one. RELEASE_PROGRAMS=DIR names its programs, instead of building them.
+# make upgrade: a running cluster of the latest release is upgraded to this version, node by node,
+# while clients of both versions work and their histories are checked. RELEASE_PROGRAMS=DIR names
+# the release's programs, instead of building them.
 # shellcheck source=ops/make/common.sh
 . "$(dirname "$0")/../common.sh"
 
-latest_release=794f372
-release=${RELEASE:-$latest_release}
-case $release in
-030d7f8*) RELEASED_VERSION=4 ;;
-808c060* | 5bed07a* | 504835f*) RELEASED_VERSION=6 ;;
-271d8ce* | dcd5daf* | 73e5af1*) RELEASED_VERSION=7 ;;
-794f372*) RELEASED_VERSION=8 ;;
-*) die "$release is not a release: set RELEASE to the name of a folder in tests/released" ;;
-esac
+release=794f372
+RELEASED_VERSION=8
 LATEST_VERSION=$(sed -n 's/^pub const LATEST_VERSION: u16 = \(.*\);/\1/p' src/store/kv/version.rs)
 export RELEASED_VERSION LATEST_VERSION
 need_build_tools
@@ -29,13 +22,13 @@ finish() {
 }
 trap finish EXIT
 
-# Cargo takes one source tree's crates for another's if their versions are equal. Only the latest
-# release therefore shares this version's compiled dependencies.
+# The release shares this version's compiled dependencies, unless the two have the same version
+# number: Cargo would then take one source tree's crates for the other's.
 build_release() (
     version=$(manifest_value version)
     cd "$place/source" || exit
     options=()
-    if [[ $release = "$latest_release"* && $(manifest_value version) != "$version" ]]; then
+    if [ "$(manifest_value version)" != "$version" ]; then
         export CARGO_BUILD_BUILD_DIR=$target
         options=(--package kvraft "${without_jemalloc[@]}" --example test_cluster)
     fi
@@ -46,7 +39,6 @@ if [ -n "${RELEASE_PROGRAMS:-}" ]; then
     install_programs "$RELEASE_PROGRAMS" "$old"
 else
     say "building $release"
-    [[ $release != 030d7f8* ]] || have capnp || apt_install capnproto
     git worktree add --quiet --detach "$place/source" "$release" ||
         cannot_run "the commit $release is not in this clone: fetch the whole history"
     build_release
@@ -61,7 +53,7 @@ say "a cluster of $release"
 install_programs "$old" "$used"
 "$used/kvctl" cluster up -n 3
 "$used/kvctl" put before "written by $release"
-[[ $release != "$latest_release"* ]] || named_client=$("$used/kvctl" env --client worker -o name)
+named_client=$("$used/kvctl" env --client worker -o name)
 
 # works KVCTL SEED: clients whose history is judged at the end.
 works() {
@@ -100,13 +92,11 @@ kill -9 "$supervisor"
 "$new/kvctl" cluster restart
 [ "$("$new/kvctl" get before)" = "written by $release" ] || die "the first value is missing"
 
-if [ -n "${named_client:-}" ]; then
-    say "the relay"
-    [ "$("$new/kvctl" env --client worker -o name)" = "$named_client" ] || die "its ports differ"
-    "$new/kvctl" get before --endpoints "${named_client%%$'\n'*}"
-    relay=$(grep -lsa -e "--relay.$KVRAFT_HOME/" /proc/[0-9]*/cmdline | sed -n 1p || true)
-    cmp "${relay%cmdline}exe" "$new/kvsupd" || die "the relay of $release still runs"
-fi
+say "the relay"
+[ "$("$new/kvctl" env --client worker -o name)" = "$named_client" ] || die "its ports differ"
+"$new/kvctl" get before --endpoints "${named_client%%$'\n'*}"
+relay=$(grep -lsa -e "--relay.$KVRAFT_HOME/" /proc/[0-9]*/cmdline | sed -n 1p || true)
+cmp "${relay%cmdline}exe" "$new/kvsupd" || die "the relay of $release still runs"
 
 say "the same on three hosts, and back"
 need_namespaces

@@ -2,7 +2,9 @@
 //! release must work. `tests/released/README.md` describes the fixtures, and how to add a release.
 
 mod command_line;
+mod examples;
 mod json_fields;
+mod monitoring;
 mod schemas;
 mod stored_data;
 

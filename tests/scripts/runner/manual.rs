@@ -29,18 +29,39 @@ const COMMAND_END: &str = "\n} 2>&1";
 /// Pages for a user who has not installed kvraft yet. They must put kvctl on the path themselves.
 const FIRST_PAGES: [&str; 2] = ["README", "tour"];
 
+/// The blocks of the latest release's manual, with the upgrade steps of the changelog.
+const RELEASED_PAGES: &str = "tests/released/794f372/manual";
+
 /// Returns a test for each page with a transcript. They need make, Prometheus, etcd and etcdctl.
 pub fn trials() -> Vec<Trial> {
-    let docs = fs::read_dir(Path::new(ROOT).join("docs")).unwrap().map(|it| it.unwrap().path());
-    let mut pages = Vec::from_iter(docs.filter(|it| it.extension() == Some("md".as_ref())));
-    pages.sort();
-    pages.push(Path::new(ROOT).join("README.md"));
-    let test_of = |page: PathBuf| {
+    let mut current = pages_in("docs");
+    current.push(Path::new(ROOT).join("README.md"));
+    let current_blocks = Vec::from_iter(current.iter().map(|page| blocks(page)));
+    // A page that has not changed since the release needs no second run.
+    let mut released = pages_in(RELEASED_PAGES);
+    released.retain(|page| !current_blocks.contains(&blocks(page)));
+    let test_of = |page: PathBuf, claim: &str| {
         let steps = steps(&fs::read_to_string(&page).unwrap());
-        let name = format!("manual::{}_is_true", name_of(&page).to_lowercase().replace('-', "_"));
+        let name = format!("manual::{}_{claim}", name_of(&page).to_lowercase().replace('-', "_"));
         (!steps.is_empty()).then(|| trial(&name, move || follow(&page, &steps)))
     };
-    pages.into_iter().filter_map(test_of).map(|it| it.with_ignored_flag(true)).collect()
+    let current = current.into_iter().filter_map(|page| test_of(page, "is_true"));
+    let released = released.into_iter().filter_map(|page| test_of(page, "of_the_release_is_true"));
+    current.chain(released).map(|trial| trial.with_ignored_flag(true)).collect()
+}
+
+fn pages_in(directory: &str) -> Vec<PathBuf> {
+    let files = fs::read_dir(Path::new(ROOT).join(directory)).unwrap();
+    let mut pages = Vec::from_iter(files.map(|file| file.unwrap().path()));
+    pages.retain(|page| page.extension() == Some("md".as_ref()));
+    pages.sort();
+    pages
+}
+
+fn blocks(page: &Path) -> Vec<String> {
+    let text = fs::read_to_string(page).unwrap();
+    let blocks = text.split("```console\n").skip(1);
+    blocks.map(|rest| rest.split("```").next().unwrap().to_owned()).collect()
 }
 
 fn name_of(page: &Path) -> &str {
