@@ -281,7 +281,7 @@ fn runs_with_hosts_break_nothing_and_catch_each_of_their_bugs() {
     // A founder loses its disk before the state machine has its current version.
     assert_no_violation(&kvraft_sim::run(SEEDS.start + 252, &SimulationOptions::default()));
     for bug in kvraft_known_bugs::HostBug::ALL {
-        let search = Raft::search_for(*bug);
+        let search = search_for(*bug);
         let catches = |offset| kvraft_sim::run(SEEDS.start + offset, &search.plan).broken.is_some();
         catching_seed(&format!("sim/{bug:?}"), 0..search.seeds, catches);
     }

@@ -127,7 +127,7 @@ mod tests {
     use std::sync::mpsc;
 
     use super::*;
-    use crate::client_server::local_replica::{FixedState, NodeReplica};
+    use crate::client_server::local_replica::NodeReplica;
     use crate::in_flight::InFlightLimits;
     use crate::inbox::Inbox;
     use kvraft_access::ConnectionAccess;
@@ -137,6 +137,14 @@ mod tests {
     use kvraft_replica::Event;
 
     const TIMEOUT: Duration = Duration::from_secs(60);
+
+    struct FixedState(StateMachine);
+
+    impl kvraft_grpc::watch::Source for FixedState {
+        fn look(&self, look: &mut dyn FnMut(&StateMachine)) {
+            look(&self.0);
+        }
+    }
 
     fn machine(keys: usize) -> StateMachine {
         let mut machine = StateMachine::new();
