@@ -477,13 +477,5 @@ impl StateFile {
     }
 }
 
-#[doc(hidden)]
-impl StateFile {
-    #[deprecated(note = "renamed to `describe_nodes`")]
-    pub fn roll(&self) -> String {
-        self.describe_nodes()
-    }
-}
-
 #[cfg(test)]
 mod tests;

@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::file::{ConfigError, parse_toml, read_text};
-use super::settings::migration::SideFiles;
+use super::file::{ConfigError, parse_document, parse_toml, read_text};
+use super::side_files::SideFiles;
 use super::{
     ClusterName, Durability, LogFormat, LoweredLimits, NodeSettings, RequestSettings, SlowMotion,
     Storage, TimeoutMode, TlsSettings, Transport,
@@ -201,8 +201,14 @@ impl ClusterConfig {
     pub fn read(path: &Path) -> Result<ClusterConfig, ConfigError> {
         let side_files = SideFiles::beside(path)?;
         let text = read_text(path)?;
-        let config = parse_toml(path, &text).map_err(|it| version::with_version_hint(path, it))?;
-        let config = side_files.complete(config, &text)?;
+        // An error must name its line in the file as it is.
+        let mut config: ClusterConfig =
+            parse_toml(path, &text).map_err(|error| version::with_version_hint(path, error))?;
+        if !side_files.is_empty() {
+            let mut document = parse_document(path, &text)?;
+            side_files.add_to(&mut document);
+            config = parse_toml(path, &document.to_string())?;
+        }
         config.validate().map_err(|message| ConfigError::wrong(path, message))?;
         Ok(config)
     }

@@ -14,6 +14,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use serde::de::DeserializeOwned;
+use toml_edit::DocumentMut;
 
 use kvraft_text::limited;
 
@@ -64,6 +65,12 @@ pub fn parse_toml<T: DeserializeOwned>(path: &Path, text: &str) -> Result<T, Con
         let suggestion = suggestion(&message);
         ConfigError::Wrong { path: path.to_owned(), line, message, suggestion }
     })
+}
+
+/// Same as [`parse_toml`], but keeps the comments and the layout.
+pub(super) fn parse_document(path: &Path, text: &str) -> Result<DocumentMut, ConfigError> {
+    parse_toml::<toml::Table>(path, text)?;
+    text.parse().map_err(|why| ConfigError::wrong(path, format!("{why}")))
 }
 
 /// Returns the closest match from serde's message "unknown field `a`, expected one of `b`, `c`".

@@ -29,6 +29,7 @@ mod requests;
 mod rescue;
 pub mod retention;
 pub mod settings;
+mod side_files;
 mod slow_motion;
 pub mod steady_clock;
 mod storage;

@@ -8,10 +8,10 @@ use std::str::FromStr;
 use serde_json::Value as Json;
 use toml_edit::{Array, DocumentMut, Item, Key, Table, TableLike, Value};
 
-use super::migration::SideFiles;
 use super::{SETTINGS, Setting};
-use crate::file::{edit_distance, read_text};
+use crate::file::{edit_distance, parse_document, read_text};
 use crate::quota::Quota;
+use crate::side_files::SideFiles;
 use crate::{ClusterConfig, ConfigError, LockedFile, SlowMotion, replace_file};
 use kvraft_text::units::{parse_duration, parse_size};
 
@@ -74,7 +74,7 @@ impl Edit {
         from_document(&document)
     }
 
-    pub(super) fn write(&self, document: &mut DocumentMut) -> Result<(), EditError> {
+    fn write(&self, document: &mut DocumentMut) -> Result<(), EditError> {
         let mut table: &mut dyn TableLike = document.as_table_mut();
         for part in &self.section {
             let mut new = Table::new();
@@ -187,9 +187,7 @@ impl EditedFile {
         let lock = File::create(path.with_extension("toml.lock")).map_err(unwritable)?;
         lock.lock().map_err(unwritable)?;
         let side_files = SideFiles::beside(path)?;
-        let text = read_text(path)?;
-        crate::parse_toml::<toml::Table>(path, &text)?;
-        let document = text.parse().map_err(|why| ConfigError::wrong(path, format!("{why}")))?;
+        let document = parse_document(path, &read_text(path)?)?;
         Ok(EditedFile {
             path: path.to_owned(),
             document,
@@ -203,19 +201,19 @@ impl EditedFile {
     pub fn change(&mut self, edits: &[Edit]) -> Result<ClusterConfig, EditError> {
         // Other edits leave the file readable for a supervisor that needs the side files.
         if edits.iter().any(|edit| edit.setting.is_new()) {
-            self.absorb_side_files()?;
+            self.absorb_side_files();
         }
         edits.iter().try_for_each(|edit| edit.write(&mut self.document))?;
         let mut complete = self.document.clone();
-        self.side_files.add_to(&mut complete)?;
+        self.side_files.add_to(&mut complete);
         let config = from_document(&complete)?;
         config.validate().map_err(invalid)?;
         Ok(config)
     }
 
-    pub(super) fn absorb_side_files(&mut self) -> Result<(), EditError> {
+    pub(super) fn absorb_side_files(&mut self) {
         self.replaces_side_files = true;
-        self.side_files.add_to(&mut self.document)
+        self.side_files.add_to(&mut self.document);
     }
 
     pub fn save(self) -> Result<(), ConfigError> {

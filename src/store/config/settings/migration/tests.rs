@@ -1,12 +1,16 @@
 //! Tests of the migration, with the files as kvraft 0.1.5 wrote them.
 
+use std::fs;
+use std::path::PathBuf;
+
 use serde_json::json;
 use tempfile::TempDir;
 
 use super::*;
 use crate::gateway_errors::GatewayErrors;
 use crate::node_flags::NodeFlags;
-use crate::{ClusterDirectory, NodeConfig, TimeoutMode, applied};
+use crate::side_files::NAMES as SIDE_FILES;
+use crate::{ClusterConfig, ClusterDirectory, NodeConfig, RequestSettings, TimeoutMode, applied};
 use kvraft_types::NodeId;
 
 const CLUSTER_TOML: &str = r#"# Written by kvraft 0.1.5.
@@ -88,6 +92,7 @@ fn a_migration_keeps_every_value_wherever_it_is_interrupted() {
     migrate(&path).unwrap();
     let migrated = fs::read_to_string(&path).unwrap();
     assert!(migrated.contains("# agreed with Ann"), "{migrated}");
+    assert!(migrated.contains("\n\n[requests]\nmax_txn_ops = 512\n"), "{migrated}");
     for first_left in 1..=OLD_FILES.len() {
         for (name, text) in &OLD_FILES[first_left..] {
             fs::write(directory.path().join(name), text).unwrap();
@@ -96,6 +101,23 @@ fn a_migration_keeps_every_value_wherever_it_is_interrupted() {
         migrate(&path).unwrap();
         assert_eq!(fs::read_to_string(&path).unwrap(), migrated);
         assert_eq!(count_side_files(&path), 0);
+    }
+}
+
+#[test]
+fn a_migration_copes_with_any_layout_of_the_file() {
+    for clients in [
+        "",
+        "clients = { max_connections = 7 }",
+        "clients.max_connections = 7",
+        "[clients.tokens]\nttl_seconds = 7",
+    ] {
+        let (_directory, path) = old_cluster();
+        fs::write(&path, format!("name = 'a'\nid = 1\nnodes = 3\n{clients}")).unwrap();
+        let before = ClusterConfig::read(&path).unwrap();
+        assert_eq!((before.clients.threads, before.requests.max_txn_ops), (Some(3), 512));
+        migrate(&path).unwrap();
+        assert_eq!(ClusterConfig::read(&path).unwrap(), before);
     }
 }
 
