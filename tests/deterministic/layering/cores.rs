@@ -6,6 +6,7 @@ use super::sources;
 /// Code that may name Raft, each file or directory with its reason.
 const ADAPTERS: &[(&str, &str)] = &[
     ("src/server/peer/raft_messages.rs", "encodes its messages"),
+    ("src/server/peer/packed_messages.rs", "encodes its messages"),
     ("src/lab/printer/", "describes its messages"),
     ("src/lab/sim/raft/", "checks its properties"),
     ("src/learn/stepper/", "explains its steps, and checks its properties"),

@@ -338,6 +338,10 @@ pub enum Other {
         waits_for_log: bool,
     },
     HoldsWrite,
+    /// The node has got a reminder, or the question or the answer of a recovery.
+    ChecksForLoss {
+        sender: NodeId,
+    },
     IsAskedToTakeOver {
         leader: NodeId,
     },

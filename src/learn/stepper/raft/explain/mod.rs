@@ -100,7 +100,11 @@ fn timer(step: &Step) -> Option<Reason> {
 }
 
 fn receive(step: &Step, from: NodeId, message: &Message) -> Option<Reason> {
-    let (theirs, own) = (message.term()?, step.before.term);
+    // The cores of a lesson measure nothing, so only a recovery's messages have no term.
+    let Some(theirs) = message.term() else {
+        return Some(Other::ChecksForLoss { sender: from }.into());
+    };
+    let own = step.before.term;
     let has_effect = |is_wanted: fn(&Effect<Raft>) -> bool| step.effects.iter().any(is_wanted);
     Some(match *message {
         Message::PreVote { .. } | Message::RequestVote { .. } => {

@@ -357,6 +357,9 @@ impl Facts<'_> {
             ),
             Other::Transfers { to, .. } => new.transfer_to == Some(*to),
             Other::HoldsWrite => new.transfer_to.is_some() && new.last_index == old.last_index,
+            Other::ChecksForLoss { sender } => {
+                self.is_from(sender) && self.message.and_then(Message::term).is_none()
+            }
             Other::IsAskedToTakeOver { leader } => self.is_from(leader),
             Other::Refuses(Refusal::NotLeader { leader }) => !self.leads() && new.leader == *leader,
             Other::Refuses(_) => self.leads(),

@@ -135,6 +135,10 @@ fn other(reason: &Other) -> Sentence {
         Other::HoldsWrite => {
             Sentence::detail("transfer", "holds the write back while it hands the leadership over")
         }
+        Other::ChecksForLoss { sender } => {
+            let text = format!("checks with node {sender} whether an acknowledged entry was lost");
+            Sentence::detail("replication", text)
+        }
         Other::IsAskedToTakeOver { leader } => {
             Sentence::detail("transfer", format!("is asked by node {leader} to take over"))
         }
