@@ -250,13 +250,13 @@ async fn run_one(
     let mut interrupt = Interrupt::new()?;
     if command.shrink {
         let is_json = global.output == Format::Json;
-        if let Some((schedule, timed)) =
+        if let Some((schedule, report)) =
             pool::shrink(&mut interrupt, command.consensus, schedule.clone()).await?
         {
-            command.save(&schedule, &timed.report)?;
+            command.save(&schedule, &report)?;
             match is_json {
-                true => render::print_run(global, format!("{replay} --shrink"), &timed.report)?,
-                false => render::print_shrunk(&schedule, &timed, command.trace)?,
+                true => render::print_run(global, format!("{replay} --shrink"), &report)?,
+                false => render::print_shrunk(&schedule, &report, command.trace)?,
             }
             return Ok(Exit::Violated as u8);
         }

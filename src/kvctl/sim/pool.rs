@@ -179,11 +179,11 @@ pub async fn shrink(
     interrupt: &mut Interrupt,
     algorithm: Algorithm,
     schedule: Schedule,
-) -> Result<Option<(Schedule, sim::TimedReport)>, Failure> {
+) -> Result<Option<(Schedule, sim::Report)>, Failure> {
     let progress = Progress::count("shrinking", sim::shrink::MAX_RUNS as u64);
     let (sender, mut runs) = mpsc::unbounded_channel();
     let work = run_on_thread(interrupt, move || {
-        sim::shrink::shrink_timed(algorithm, schedule, &mut |runs| {
+        sim::shrink(algorithm, schedule, &mut |runs| {
             // The receiver is gone only if the command has ended.
             let _ = sender.send(runs);
         })

@@ -14,7 +14,7 @@ use kvraft_cli::failure::Failure;
 use kvraft_cli::output::{self, Format, Table};
 use kvraft_scenario::Finding;
 use kvraft_sim::schedule::FaultTrigger;
-use kvraft_sim::{Algorithm, Report, Schedule, SimulationOptions, TimedReport, coverage, format};
+use kvraft_sim::{Algorithm, Report, Schedule, SimulationOptions, format};
 use kvraft_types::Instant;
 
 #[derive(Serialize)]
@@ -123,7 +123,7 @@ pub fn print_summary(
         acknowledged_writes: totals.acknowledged,
         undecided: totals.undecided,
         interrupted: totals.interrupted,
-        coverage: coverage::rows(&totals.coverage).collect(),
+        coverage: totals.coverage.rows().collect(),
         violations: totals
             .violations
             .iter()
@@ -175,9 +175,7 @@ pub fn print_summary(
 /// Prints the counts of events. Many kinds exist only with a leader, so `omits_zeros` hides them.
 fn print_coverage(totals: &Totals, omits_zeros: bool) -> Result<(), Failure> {
     let mut table = Table::new(&["event", "count"]);
-    for (kind, count) in
-        coverage::rows(&totals.coverage).filter(|(_, count)| *count > 0 || !omits_zeros)
-    {
+    for (kind, count) in totals.coverage.rows().filter(|(_, count)| *count > 0 || !omits_zeros) {
         table.add_row([kind.to_owned(), count.to_string()]);
     }
     table.print()
@@ -197,7 +195,7 @@ fn print_expectations(expectations: &[Expectation<'_>]) -> Result<(), Failure> {
 }
 
 fn warn_of_gaps(totals: &Totals, by_chance: bool) {
-    let never = coverage::rows(&totals.coverage).filter(|(_, count)| *count == 0);
+    let never = totals.coverage.rows().filter(|(_, count)| *count == 0);
     let never: Vec<_> = never.map(|(kind, _)| kind).collect();
     if !never.is_empty() && by_chance {
         output::warn(format!("never happened, so never tested: {}", never.join("; ")));
@@ -248,7 +246,7 @@ pub fn print_run(global: &Global, replay: String, report: &Report) -> Result<(),
             steps: report.steps,
             digest: format!("{:016x}", report.digest),
             acknowledged_writes: report.acknowledged,
-            coverage: coverage::rows(&report.coverage).collect(),
+            coverage: report.coverage.rows().collect(),
             violations: found.into_iter().collect(),
             expectations: &report.findings,
             story: &report.story,
@@ -283,7 +281,7 @@ fn print_findings(findings: &[Finding]) -> Result<(), Failure> {
 
 /// Prints the nodes, clients and faults of a run before its trace.
 pub fn print_schedule(schedule: &Schedule) -> Result<(), Failure> {
-    if kvraft_sim::hosts::has_hosts(schedule) && schedule.clients.is_empty() {
+    if schedule.hosts && schedule.clients.is_empty() {
         return line("What happens on the hosts:\n");
     }
     let clients = schedule.clients.len();
@@ -315,10 +313,9 @@ fn quiet_lines(schedule: &Schedule, line_times: &[Instant]) -> usize {
 }
 
 /// Prints a reduced failure: the circumstances, the trace and the broken rule.
-pub fn print_shrunk(schedule: &Schedule, timed: &TimedReport, whole: bool) -> Result<(), Failure> {
-    let TimedReport { report, line_times } = timed;
+pub fn print_shrunk(schedule: &Schedule, report: &Report, whole: bool) -> Result<(), Failure> {
     print_schedule(schedule)?;
-    let skipped = if whole { 0 } else { quiet_lines(schedule, line_times) };
+    let skipped = if whole { 0 } else { quiet_lines(schedule, &report.line_times) };
     if skipped > 0 {
         line(&format!("  … {skipped} lines before anything goes wrong: --trace shows them"))?;
     }

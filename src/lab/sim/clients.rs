@@ -17,7 +17,7 @@ use bytes::Bytes;
 
 use super::properties::linearizability::history_is_linearizable;
 use super::properties::{PropertyResult, store_model};
-use super::schedule::{ClientPlan, Schedule};
+use super::schedule::{ClientApi, ClientPlan, Schedule};
 use super::transcript::Transcript;
 use super::users;
 use kvraft_checker::history::message;
@@ -113,7 +113,7 @@ impl Clients {
             transcript: Transcript::default(),
             newest: Revision(0),
             requests: 0,
-            has_users: schedule.has_users(),
+            has_users: schedule.users,
             deceivers: BTreeSet::new(),
             closing: false,
             acknowledged: 0,
@@ -139,6 +139,7 @@ impl Clients {
         let index = self.clients.len();
         let plan = ClientPlan {
             seed: index as u64,
+            api: ClientApi::Native,
             session: true,
             pause: Duration::from_millis(5)..Duration::from_millis(10),
             timeout: Duration::from_millis(1000),

@@ -3,21 +3,14 @@
 //! The choice is made in this crate, so that the simulator is compiled with this crate's
 //! optimisation and not with that of its caller.
 
-use super::{Report, Schedule, SimulationOptions, TimedReport, draw, hosts, simplex, simulate};
+use super::{Report, Schedule, SimulationOptions, draw, simplex, simulate};
 use kvraft_consensus::Algorithm;
 use kvraft_consensus::raft::Raft;
 use kvraft_simplex::Simplex;
 
 /// Runs `schedule` with Raft. Records an event trace if `tracing` is true.
 pub fn run_schedule(schedule: Schedule, tracing: bool) -> Report {
-    simulate::<Raft>(schedule, tracing).report
-}
-
-pub(crate) fn run_timed(algorithm: Algorithm, schedule: Schedule, tracing: bool) -> TimedReport {
-    match algorithm {
-        Algorithm::Raft => simulate::<Raft>(schedule, tracing),
-        Algorithm::Bft => simulate::<Simplex>(schedule, tracing),
-    }
+    simulate::<Raft>(schedule, tracing)
 }
 
 /// Simulation of the core that an [`Algorithm`] names.
@@ -39,13 +32,16 @@ impl Simulate for Algorithm {
         let mut schedule = draw(seed, plan);
         if self == Algorithm::Bft {
             simplex::adapt(&mut schedule);
-        } else if hosts::has_hosts(&schedule) {
+        } else if schedule.hosts {
             (schedule.faults, schedule.clients) = Default::default();
         }
         schedule
     }
 
     fn run_schedule(self, schedule: Schedule, tracing: bool) -> Report {
-        run_timed(self, schedule, tracing).report
+        match self {
+            Algorithm::Raft => simulate::<Raft>(schedule, tracing),
+            Algorithm::Bft => simulate::<Simplex>(schedule, tracing),
+        }
     }
 }

@@ -84,72 +84,34 @@ kinds! {
     Relayed "requests handed on to a leader",
     FollowerRead "questions of followers how far to read",
     LogRead "entries read back from the disk",
+    SnapshotDamaged "snapshots damaged, cut short or deleted",
+    SnapshotFoundDamaged "nodes that find their snapshot damaged",
+    SnapshotRewritten "damaged snapshots replaced by a running node",
+    LogReplayed "damaged snapshots replaced from the log",
+    SnapshotFetched "damaged snapshots replaced from peers",
+    SnapshotRestored "damaged snapshots restored by an operator",
+    SnapshotRejected "received snapshots rejected",
+    ExitNoticed "connections closed by a leader's exit",
+    ConnectionReset "connections to a running leader broken",
+    RangeRead "reads through etcd's API",
+    Transaction "transactions through etcd's API",
+    LeaseRenewed "leases kept alive",
+    LeaseExpired "leases expired",
+    WatchEvents "messages with events of a watch",
+    WatchProgress "progress notifications",
+    WatchCompacted "watches canceled by a compaction",
+    EndLost "logs that have lost their end",
+    CallRefused "greedy calls refused for lack of room",
+    WatchOverflowed "queues of watches that overflow",
 }
 
-/// Further kinds of event. [`CoverageEvent`] is released and cannot grow.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum FurtherEvent {
-    SnapshotDamaged,
-    SnapshotFoundDamaged,
-    SnapshotRewritten,
-    LogReplayed,
-    SnapshotFetched,
-    SnapshotRestored,
-    SnapshotRejected,
-    ExitNoticed,
-    ConnectionReset,
-    RangeRead,
-    Transaction,
-    LeaseRenewed,
-    LeaseExpired,
-    WatchEvents,
-    WatchProgress,
-    WatchCompacted,
-    EndLost,
-    CallRefused,
-    WatchOverflowed,
-}
+pub(crate) use CoverageEvent as FurtherEvent;
 
-const FURTHER_EVENTS: [(FurtherEvent, &str); 19] = [
-    (FurtherEvent::SnapshotDamaged, "snapshots damaged, cut short or deleted"),
-    (FurtherEvent::SnapshotFoundDamaged, "nodes that find their snapshot damaged"),
-    (FurtherEvent::SnapshotRewritten, "damaged snapshots replaced by a running node"),
-    (FurtherEvent::LogReplayed, "damaged snapshots replaced from the log"),
-    (FurtherEvent::SnapshotFetched, "damaged snapshots replaced from peers"),
-    (FurtherEvent::SnapshotRestored, "damaged snapshots restored by an operator"),
-    (FurtherEvent::SnapshotRejected, "received snapshots rejected"),
-    (FurtherEvent::ExitNoticed, "connections closed by a leader's exit"),
-    (FurtherEvent::ConnectionReset, "connections to a running leader broken"),
-    (FurtherEvent::RangeRead, "reads through etcd's API"),
-    (FurtherEvent::Transaction, "transactions through etcd's API"),
-    (FurtherEvent::LeaseRenewed, "leases kept alive"),
-    (FurtherEvent::LeaseExpired, "leases expired"),
-    (FurtherEvent::WatchEvents, "messages with events of a watch"),
-    (FurtherEvent::WatchProgress, "progress notifications"),
-    (FurtherEvent::WatchCompacted, "watches canceled by a compaction"),
-    (FurtherEvent::EndLost, "logs that have lost their end"),
-    (FurtherEvent::CallRefused, "greedy calls refused for lack of room"),
-    (FurtherEvent::WatchOverflowed, "queues of watches that overflow"),
-];
-
-const KINDS: usize = CoverageEvent::ALL.len() + FURTHER_EVENTS.len();
+const KINDS: usize = CoverageEvent::ALL.len();
 
 /// Number of events by kind.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Coverage([u64; KINDS]);
-
-/// Returns the description and the count of every kind of event, also of those that
-/// [`CoverageEvent`] does not name.
-pub fn rows(coverage: &Coverage) -> impl Iterator<Item = (&'static str, u64)> + '_ {
-    let further = FURTHER_EVENTS.into_iter().map(|(kind, words)| (words, coverage.0[kind.slot()]));
-    coverage.iter().map(|(kind, count)| (kind.words(), count)).chain(further)
-}
-
-impl FurtherEvent {
-    fn slot(self) -> usize {
-        CoverageEvent::ALL.len() + self as usize
-    }
-}
 
 impl Default for Coverage {
     fn default() -> Coverage {
@@ -163,8 +125,8 @@ impl Coverage {
         self.add(kind, 1);
     }
 
-    pub(crate) fn count_further(&mut self, kind: FurtherEvent) {
-        self.0[kind.slot()] += 1;
+    pub(crate) fn count_further(&mut self, kind: CoverageEvent) {
+        self.count(kind);
     }
 
     /// Counts several events of one kind.
@@ -181,16 +143,19 @@ impl Coverage {
     pub fn iter(&self) -> impl Iterator<Item = (CoverageEvent, u64)> + '_ {
         CoverageEvent::ALL.iter().map(|kind| (*kind, self.of(*kind)))
     }
-}
 
-impl Coverage {
+    /// Iterates over the descriptions of all kinds with their counts.
+    pub fn rows(&self) -> impl Iterator<Item = (&'static str, u64)> + '_ {
+        self.iter().map(|(kind, count)| (kind.words(), count))
+    }
+
     /// Adds the counters of a replica that has crashed, or of one that is running at the end.
     pub fn count_replica(&mut self, counters: &Counters) {
         self.add(CoverageEvent::Relayed, counters.relayed);
         self.add(CoverageEvent::Waited, counters.retries_waiting);
         self.add(CoverageEvent::Dropped, counters.dropped_for_space);
-        self.0[FurtherEvent::LeaseRenewed.slot()] += counters.leases_renewed;
-        self.0[FurtherEvent::LeaseExpired.slot()] += counters.leases_expired;
+        self.add(CoverageEvent::LeaseRenewed, counters.leases_renewed);
+        self.add(CoverageEvent::LeaseExpired, counters.leases_expired);
     }
 }
 

@@ -12,7 +12,7 @@
 use std::time::Duration;
 
 use super::SimulatedCore;
-use super::coverage::{CoverageEvent, FurtherEvent};
+use super::coverage::CoverageEvent;
 use super::node::{DamagedSnapshot, Node};
 use super::properties::soundness::unsound;
 use super::properties::{PropertyResult, Rule};
@@ -92,9 +92,10 @@ impl<C: SimulatedCore> Node<C> {
         if marked.is_empty() {
             return false;
         }
-        let thousandths = (fault.position * 1000.0) as usize;
+        let position = fault.rounded_position();
+        let thousandths = (position * 1000.0) as usize;
         let snapshot = marked.swap_remove(thousandths % marked.len());
-        self.damage_file(&snapshot.file, fault.damage, fault.position);
+        self.damage_file(&snapshot.file, fault.damage, position);
         self.damaged_snapshot = Some(snapshot);
         true
     }
@@ -146,7 +147,7 @@ impl<C: SimulatedCore> Simulation<C> {
             && !self.nodes.iter().any(is_damaged)
             && self.nodes[node_index].damage_snapshot(fault)
         {
-            self.coverage.count_further(FurtherEvent::SnapshotDamaged);
+            self.coverage.count(CoverageEvent::SnapshotDamaged);
         }
     }
 
@@ -194,7 +195,7 @@ impl<C: SimulatedCore> Simulation<C> {
         let id = node.id;
         self.story
             .record(self.now, || format!("{id} needs an operator to restore {file}: {error}"));
-        self.coverage.count_further(FurtherEvent::SnapshotRestored);
+        self.coverage.count(CoverageEvent::SnapshotRestored);
         true
     }
 }
@@ -209,12 +210,12 @@ impl<C: SimulatedCore> Simulation<C> {
     ) -> PropertyResult {
         let id = self.nodes[node_index].id;
         self.story.record(self.now, || format!("{id} reports: {notice}"));
-        self.coverage.count_further(match notice {
-            SnapshotNotice::Damaged(_) => FurtherEvent::SnapshotFoundDamaged,
-            SnapshotNotice::Replaced(Replacement::NewSnapshot) => FurtherEvent::SnapshotRewritten,
-            SnapshotNotice::Replaced(Replacement::OwnLog) => FurtherEvent::LogReplayed,
-            SnapshotNotice::Replaced(Replacement::Peers) => FurtherEvent::SnapshotFetched,
-            SnapshotNotice::Rejected { .. } => FurtherEvent::SnapshotRejected,
+        self.coverage.count(match notice {
+            SnapshotNotice::Damaged(_) => CoverageEvent::SnapshotFoundDamaged,
+            SnapshotNotice::Replaced(Replacement::NewSnapshot) => CoverageEvent::SnapshotRewritten,
+            SnapshotNotice::Replaced(Replacement::OwnLog) => CoverageEvent::LogReplayed,
+            SnapshotNotice::Replaced(Replacement::Peers) => CoverageEvent::SnapshotFetched,
+            SnapshotNotice::Rejected { .. } => CoverageEvent::SnapshotRejected,
         });
         // A script may change a disk by itself, and a shortened log may name a deleted snapshot.
         let node = &self.nodes[node_index];

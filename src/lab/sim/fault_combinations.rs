@@ -214,7 +214,7 @@ fn use_large_values(setting: &mut RunSettings) {
 /// Moves corruption towards the ends of segments, where the newest votes and entries are, and makes
 /// it more frequent. Runs without corruption stay as they are.
 fn corrupt_recent_writes(random: &mut Random, schedule: &mut Schedule) {
-    if !schedule.faults.iter().any(|fault| fault.kind().damages_file()) {
+    if !schedule.faults.iter().any(|fault| fault.what.damages_file()) {
         return;
     }
     let thousandths = [50, 200, 500][random.below(3) as usize];
@@ -223,10 +223,10 @@ fn corrupt_recent_writes(random: &mut Random, schedule: &mut Schedule) {
         | SimFault::DamageSnapshot { target, .. }
         | SimFault::Wipe { target }
         | SimFault::Jump { target, .. }
-        | SimFault::FailedSync { target } = fault.kind()
+        | SimFault::FailedSync { target } = fault.what
         {
             let position = (999 - random.below(thousandths)) as f64 / 1000.0;
-            fault.what = SimFault::CorruptLog { target, position }.into();
+            fault.what = SimFault::CorruptLog { target, position };
         }
     }
 }
@@ -249,15 +249,13 @@ fn interrupt_repairs(random: &mut Random, schedule: &mut Schedule) {
     let mut crashes = Vec::new();
     for fault in &mut schedule.faults {
         let FaultTrigger::At(at) = fault.when else { continue };
-        let mut kind = fault.kind();
         let (SimFault::CorruptLog { target: victim, .. }
-        | SimFault::DamageSnapshot { target: victim, .. }) = &mut kind
+        | SimFault::DamageSnapshot { target: victim, .. }) = &mut fault.what
         else {
             continue;
         };
         let target = Target::Node(NodeId(1 + random.below(schedule.nodes)));
         *victim = target;
-        fault.what = kind.into();
         fault.lasts = fault.lasts.min(ms(300));
         let mut begins = at + fault.lasts;
         for _ in 0..1 + random.below(3) {

@@ -7,7 +7,7 @@ use super::coverage::CoverageEvent;
 use super::effects::Effect;
 use super::liveness::limit_jitter;
 use super::properties::{PropertyResult, PropertyViolation};
-use super::schedule::{Fault, FaultTrigger, Schedule, SimFault, SimFaultKind, Target};
+use super::schedule::{Fault, FaultTrigger, Schedule, SimFault, Target};
 use super::script::Script;
 use super::simulation::{ActiveFault, ScheduledEvent, Simulation};
 use super::{SimulatedCore, format};
@@ -44,7 +44,7 @@ impl<C: SimulatedCore> Simulation<C> {
         }
         let (what, lasts) = {
             let fault = &self.schedule.faults[fault];
-            (fault.kind(), fault.lasts)
+            (fault.what.clone(), fault.lasts)
         };
         let nodes = self.affected_nodes(&what);
         self.count_fault(&what);
@@ -53,8 +53,7 @@ impl<C: SimulatedCore> Simulation<C> {
             false => format!("— {what}"),
         });
         self.mix(fault as u64);
-        self.in_force
-            .insert(fault, ActiveFault { what: what.clone().into(), nodes: nodes.clone() });
+        self.in_force.insert(fault, ActiveFault { what: what.clone(), nodes: nodes.clone() });
         self.enqueue(self.now + lasts, ScheduledEvent::FaultEnds { fault });
         let effects = Effect::of_random_fault(&what);
         nodes.iter().try_for_each(|index| self.begin_effects(*index, &effects))?;
@@ -93,7 +92,6 @@ impl<C: SimulatedCore> Simulation<C> {
     /// Ends a fault, unless it has already ended.
     pub fn fault_ends(&mut self, fault: usize) -> PropertyResult {
         let Some(ActiveFault { what, nodes }) = self.in_force.remove(&fault) else { return Ok(()) };
-        let what = SimFault::from(what);
         if !what.lasts() {
             return Ok(());
         }
@@ -216,7 +214,7 @@ impl<C: SimulatedCore> Simulation<C> {
 
     /// Returns the active faults, each with the nodes that it affects.
     fn active_faults(&self) -> Vec<(SimFault, Vec<usize>)> {
-        self.in_force.values().map(|it| (it.what.clone().into(), it.nodes.clone())).collect()
+        self.in_force.values().map(|it| (it.what.clone(), it.nodes.clone())).collect()
     }
 
     /// Sets each link to its policy under all active faults.
@@ -341,7 +339,7 @@ impl<C: SimulatedCore> Simulation<C> {
     /// [`Simulation::fault_ends`] ends it early.
     pub fn start_fault(
         &mut self,
-        what: SimFaultKind,
+        what: SimFault,
         lasts: Duration,
     ) -> Result<usize, PropertyViolation> {
         let index = self.schedule.faults.len();

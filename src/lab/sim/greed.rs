@@ -9,7 +9,7 @@ use std::time::Duration;
 use prost::Message;
 
 use crate::SimulatedCore;
-use crate::coverage::FurtherEvent;
+use crate::coverage::CoverageEvent;
 use crate::etcd_api::client::{EtcdClient, Greed, Harmless, Hoard, Probe, Purpose};
 use crate::etcd_api::server::Server;
 use crate::properties::{PropertyResult, PropertyViolation, Rule};
@@ -147,7 +147,7 @@ impl<C: SimulatedCore> Simulation<C> {
         };
         for _ in 0..count {
             let Ok(admitted) = hoard.connection.admit(method, timeout) else {
-                self.coverage.count_further(FurtherEvent::CallRefused);
+                self.coverage.count(CoverageEvent::CallRefused);
                 break;
             };
             match burst {

@@ -32,7 +32,7 @@
 //! # Caveats
 //! The simulator finds only what it can produce. It does not cover races between threads (the
 //! simulated code has only one), the real disk and sockets (they have tests of their own), and
-//! faults that are missing from [`schedule::SimFaultKind`].
+//! faults that are missing from [`schedule::SimFault`].
 
 mod addresses;
 pub mod admin;
@@ -70,7 +70,7 @@ mod sick_minority;
 pub mod simplex;
 pub mod simulation;
 mod slowness;
-mod snapshot_fault;
+pub mod snapshot_fault;
 pub mod swarm;
 pub mod trace;
 pub mod trace_logs;
@@ -117,18 +117,14 @@ pub struct Report {
     pub findings: Vec<Finding>,
     /// Lines of the event trace, if it was requested.
     pub story: Vec<String>,
-}
-
-/// Report with the time of each line of its trace, for which the released [`Report`] has no field.
-pub struct TimedReport {
-    pub report: Report,
+    /// Time of each line of `story`.
     pub line_times: Vec<Instant>,
 }
 
-impl TimedReport {
-    fn new(report: Report, trace: trace::Trace) -> TimedReport {
-        let line_times = trace.times().to_vec();
-        TimedReport { report: Report { story: trace.into_lines(), ..report }, line_times }
+impl Report {
+    fn with_trace(self, trace: trace::Trace) -> Report {
+        let (story, line_times) = trace.into_parts();
+        Report { story, line_times, ..self }
     }
 }
 
@@ -148,7 +144,7 @@ pub fn run(seed: u64, plan: &SimulationOptions) -> Report {
 }
 
 /// Runs `schedule` with the core `C`.
-fn simulate<C: SimulatedCore>(schedule: Schedule, tracing: bool) -> TimedReport {
+fn simulate<C: SimulatedCore>(schedule: Schedule, tracing: bool) -> Report {
     let (seed, nodes) = (schedule.seed, schedule.nodes);
     let mut report = Report {
         seed,
@@ -162,8 +158,9 @@ fn simulate<C: SimulatedCore>(schedule: Schedule, tracing: bool) -> TimedReport 
         digest: 0,
         findings: Vec::new(),
         story: Vec::new(),
+        line_times: Vec::new(),
     };
-    if C::HAS_LEADER && hosts::has_hosts(&schedule) {
+    if C::HAS_LEADER && schedule.hosts {
         return hosts::simulate::<C>(&schedule, tracing, report);
     }
     let fault_phase = schedule.duration;
@@ -171,7 +168,7 @@ fn simulate<C: SimulatedCore>(schedule: Schedule, tracing: bool) -> TimedReport 
         Ok(simulation) => simulation,
         Err(broken) => {
             report.broken = Some((broken, Instant::default()));
-            return TimedReport { report, line_times: Vec::new() };
+            return report;
         }
     };
     let result = catch_unwind(AssertUnwindSafe(|| {
@@ -200,7 +197,7 @@ fn simulate<C: SimulatedCore>(schedule: Schedule, tracing: bool) -> TimedReport 
     report.digest = simulation.digest;
     report.findings =
         simulation.stage.take().map(SimScenarioRunner::into_findings).unwrap_or_default();
-    TimedReport::new(report, simulation.story)
+    report.with_trace(simulation.story)
 }
 
 fn begin<C: SimulatedCore>(

@@ -6,13 +6,14 @@
 //! what it does next.
 
 use super::SimulatedCore;
-use super::coverage::FurtherEvent;
+use super::coverage::CoverageEvent;
 use super::node::{CLUSTER, Node};
 use super::properties::log_model::{LogModel, Tail};
 use super::properties::soundness::unsound;
 use super::properties::{PropertyResult, with_term_and_vote};
 use super::schedule::CrashLoss;
 use super::simulation::Simulation;
+use super::snapshot_fault::round_position;
 use kvraft_chaos::catalog::Damage;
 use kvraft_consensus::{Entry, Persist, ToBytes};
 use kvraft_storage::inspect::{Inspection, inspect};
@@ -24,6 +25,7 @@ impl<C: SimulatedCore> Node<C> {
     /// Damages a segment, mostly the newest. Returns false if there is nothing to lose.
     fn lose_end(&self, damage: Damage, position: f64) -> bool {
         let Ok(found) = inspect(self.healthy_copy(), &mut |_| {}) else { return false };
+        let position = round_position(position, 8.0);
         let thousandths = (position * 1000.0) as usize;
         let age =
             if thousandths.is_multiple_of(4) { thousandths / 4 % found.segments.len() } else { 0 };
@@ -133,7 +135,7 @@ impl<C: SimulatedCore> Simulation<C> {
         model.is_recovering = true;
         self.properties.logs.insert(node.id, model);
         self.properties.durability.forget(node.id);
-        self.coverage.count_further(FurtherEvent::EndLost);
+        self.coverage.count(CoverageEvent::EndLost);
         Ok(true)
     }
 }

@@ -10,14 +10,16 @@
 //! `kvctl sim --seed N --shrink --save FILE` writes a file, `kvctl sim --life FILE` runs it again,
 //! and `tests/deterministic/sim.rs` runs all files in `tests/lives`.
 //!
-//! The format must stay compatible. A new field of a schedule gets a default that preserves the
-//! behaviour of older files (`#[serde(default)]`), and names are never reused. Times are in
+//! Older files must give the same run. A new field of a schedule gets a default
+//! (`#[serde(default)]`) or a conversion in `old_format`, and names are never reused. Times are in
 //! milliseconds, exact to the nanosecond.
 //!
 //! # Caveats
 //! Timeouts and latencies that the *nodes* draw depend on the schedule's seed and on what the nodes
 //! do. A change in the nodes may therefore lead a run past the failure that it was saved for. A
 //! test of the component that failed remains the better protection.
+
+mod old_format;
 
 use serde::{Deserialize, Serialize};
 
@@ -37,7 +39,12 @@ pub struct SavedRun {
 impl SavedRun {
     /// Parses the text of a file. The error says where the text is wrong.
     pub fn from_json(text: &str) -> Result<SavedRun, String> {
-        let saved: SavedRun = serde_json::from_str(text).map_err(|error| error.to_string())?;
+        // Only an error in the text itself can name its line.
+        let parsed = match old_format::convert(text)? {
+            Some(converted) => serde_json::from_value(converted),
+            None => serde_json::from_str(text),
+        };
+        let saved: SavedRun = parsed.map_err(|error| error.to_string())?;
         saved.schedule.validate()?;
         Ok(saved)
     }

@@ -5,7 +5,6 @@
 //! ends by itself, so any fault can be left out. A fault may name its target by role (`the
 //! leader`), which is resolved when the fault begins.
 
-mod released_fault;
 mod sim_fault;
 
 use std::fmt;
@@ -15,16 +14,14 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-pub use self::released_fault::SimFaultKind;
-pub(crate) use self::sim_fault::SimFault;
+pub use self::sim_fault::SimFault;
 use crate::serde_time::{millis, millis_range};
+use crate::snapshot_fault::SnapshotFault;
 use kvraft_chaos::link::Policy;
 use kvraft_known_bugs::EnabledBug;
 use kvraft_limits::Limits;
 use kvraft_scenario::Scenario;
 use kvraft_types::{NodeId, Random};
-
-pub(crate) const SEEDS_WITH_USERS: Range<u64> = 7_000_000_000_000_000..8_000_000_000_000_000;
 
 /// Complete description of a run. The same schedule always produces exactly the same run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -42,6 +39,11 @@ pub struct Schedule {
     pub setting: RunSettings,
     pub faults: Vec<Fault>,
     pub clients: Vec<ClientPlan>,
+    /// Makes the clients write as [users](crate::users) with different rights.
+    pub users: bool,
+    /// Runs [standalone hosts](crate::hosts) instead of the faults and clients, if the core has a
+    /// leader.
+    pub hosts: bool,
     /// Scenario to run instead of random faults.
     #[serde(skip)]
     pub scenario: Option<Arc<Scenario>>,
@@ -96,10 +98,9 @@ fn first_version() -> u16 {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ClientPlan {
-    /// Seed of the client's random choices. One from 5,000,000,000 to 5,999,999,999 makes it a
-    /// client of etcd's API, for which `session`, `reads` and `stale` mean nothing. One from
-    /// 5,900,000,000,000 to 5,999,999,999,999 makes it a greedy one, and draws the nodes' limits.
+    /// Seed of the client's random choices.
     pub seed: u64,
+    pub api: ClientApi,
     /// Retries writes with an unknown outcome, under a session.
     pub session: bool,
     /// Pause between two operations.
@@ -116,12 +117,16 @@ pub struct ClientPlan {
     pub operations: u64,
 }
 
-/// Seeds of the clients of etcd's API. The released [`ClientPlan`] has no field for its API, and
-/// the random 64 bits of a saved native client are all but certain to lie outside.
-pub(crate) const ETCD_CLIENT_SEEDS: Range<u64> = 5_000_000_000..6_000_000_000;
-
-/// Seeds of greedy clients of etcd's API.
-pub(crate) const GREEDY_CLIENT_SEEDS: Range<u64> = 5_900_000_000_000..6_000_000_000_000;
+/// API that a client calls.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ClientApi {
+    Native,
+    /// etcd's API. The client ignores `session`, `reads` and `stale` of its plan.
+    Etcd,
+    /// etcd's API, with calls that exceed the nodes' limits. The client's seed draws those limits.
+    GreedyEtcd,
+}
 
 /// Factor by which simulated values, and so the limits on sizes, are smaller than real ones.
 const SIZE_DIVISOR: usize = 256;
@@ -133,7 +138,7 @@ pub struct Fault {
     pub when: FaultTrigger,
     #[serde(rename = "lasts_millis", with = "millis")]
     pub lasts: Duration,
-    pub what: SimFaultKind,
+    pub what: SimFault,
 }
 
 /// Start of a fault.
@@ -195,13 +200,9 @@ pub enum OperatorRequest {
 }
 
 impl Schedule {
-    pub(crate) fn has_users(&self) -> bool {
-        SEEDS_WITH_USERS.contains(&self.seed) && self.scenario.is_none()
-    }
-
     /// Returns the limits of the nodes. Those of the log are in [`RunSettings`].
     pub(crate) fn limits(&self) -> Limits {
-        let greedy = self.clients.iter().find(|plan| GREEDY_CLIENT_SEEDS.contains(&plan.seed));
+        let greedy = self.clients.iter().find(|plan| plan.api == ClientApi::GreedyEtcd);
         let Some(greedy) = greedy else { return Limits::DEFAULT };
         let drawn = Limits::draw(&mut Random::from_seed(greedy.seed)).scaled_down(SIZE_DIVISOR);
         Limits { max_request_bytes: Limits::DEFAULT.max_request_bytes, ..drawn }
@@ -230,18 +231,24 @@ impl Schedule {
         within("snapshot_chunk_bytes", snapshot_chunk_bytes, 1..=64 << 20)?;
         let policy = |policy: &Policy| policy.validate().map_err(|error| error.to_string());
         policy(&self.setting.network)?;
-        self.faults.iter().try_for_each(|fault| match fault.kind() {
+        self.faults.iter().try_for_each(|fault| match &fault.what {
             SimFault::Noise { policy: noise } | SimFault::NoiseAround { policy: noise, .. } => {
-                policy(&noise)
+                policy(noise)
             }
             SimFault::Split { group } if group.contains(&NodeId(0)) => {
                 Err("there is no node 0".into())
             }
-            SimFault::Drift { rate, .. } if !(0.01..=100.0).contains(&rate) => {
+            SimFault::Drift { rate, .. } if !(0.01..=100.0).contains(rate) => {
                 Err(format!("clock rate {rate} is not between 0.01 and 100"))
             }
-            SimFault::CorruptLog { position, .. } if !(0.0..=1.0).contains(&position) => {
-                Err(released_fault::invalid_place(position))
+            SimFault::CorruptLog { position, .. } if !(0.0..=1.0).contains(position) => {
+                Err(format!("position {position} is not from 0 to 1"))
+            }
+            SimFault::LoseEnd { position, .. }
+            | SimFault::DamageSnapshot { fault: SnapshotFault { position, .. }, .. }
+                if !(0.0..1.0).contains(position) =>
+            {
+                Err(format!("position {position} is not from 0 to less than 1"))
             }
             _ => Ok(()),
         })
@@ -249,12 +256,8 @@ impl Schedule {
 }
 
 impl Fault {
-    pub(crate) fn new(when: FaultTrigger, lasts: Duration, kind: SimFault) -> Fault {
-        Fault { when, lasts, what: kind.into() }
-    }
-
-    pub(crate) fn kind(&self) -> SimFault {
-        self.what.clone().into()
+    pub(crate) fn new(when: FaultTrigger, lasts: Duration, what: SimFault) -> Fault {
+        Fault { when, lasts, what }
     }
 }
 

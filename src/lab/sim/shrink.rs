@@ -20,9 +20,8 @@
 
 use std::time::Duration;
 
-use super::core_choice::run_timed;
 use super::schedule::{OperatorRequest, Schedule, SimFault, Target};
-use super::{Algorithm, Report, Simulate, TimedReport};
+use super::{Algorithm, Report, Simulate};
 use kvraft_types::{Instant, NodeId};
 
 /// Maximum number of runs spent on one failure.
@@ -39,25 +38,11 @@ struct Shrinker<'a> {
 
 /// Returns the smallest schedule found that violates the same property as `schedule`, with its
 /// report. Returns `None` if nothing is violated. `progress` receives the number of runs so far.
-pub fn shrink(schedule: Schedule, progress: &mut dyn FnMut(usize)) -> Option<(Schedule, Report)> {
-    shrink_with(Algorithm::default(), schedule, progress)
-}
-
-/// Same as [`shrink`], for any algorithm.
-pub fn shrink_with(
+pub fn shrink(
     algorithm: Algorithm,
     schedule: Schedule,
     progress: &mut dyn FnMut(usize),
 ) -> Option<(Schedule, Report)> {
-    shrink_timed(algorithm, schedule, progress).map(|(schedule, timed)| (schedule, timed.report))
-}
-
-/// Same as [`shrink_with`], with the times of the trace.
-pub fn shrink_timed(
-    algorithm: Algorithm,
-    schedule: Schedule,
-    progress: &mut dyn FnMut(usize),
-) -> Option<(Schedule, TimedReport)> {
     let report = algorithm.run_schedule(schedule.clone(), false);
     let signature = failure_signature(&schedule, &report)?;
     let mut shrinking =
@@ -70,7 +55,7 @@ pub fn shrink_timed(
         shrinking.drop_nodes();
         shrinking.simplify();
         if shrinking.best == before || shrinking.runs >= MAX_RUNS {
-            let traced = run_timed(algorithm, shrinking.best.clone(), true);
+            let traced = algorithm.run_schedule(shrinking.best.clone(), true);
             return Some((shrinking.best, traced));
         }
     }
@@ -202,9 +187,7 @@ impl Shrinker<'_> {
             let mut candidate = Schedule { nodes: self.best.nodes - 1, ..self.best.clone() };
             let last = NodeId(candidate.nodes + candidate.spares);
             for fault in &mut candidate.faults {
-                let mut kind = fault.kind();
-                limit_nodes(&mut kind, last);
-                fault.what = kind.into();
+                limit_nodes(&mut fault.what, last);
             }
             if !self.accept(candidate) {
                 break;

@@ -15,7 +15,7 @@ use super::node::Node;
 use super::properties::soundness::unsound;
 use super::properties::{Properties, PropertyResult, PropertyViolation, progress};
 use super::scenario_state::SimScenarioRunner;
-use super::schedule::{Schedule, SimFaultKind};
+use super::schedule::{Schedule, SimFault};
 use super::script::{InFlightMessage, Script};
 use super::trace::Trace;
 use super::{SimulatedCore, format};
@@ -423,7 +423,7 @@ const MAX_STEPS: u64 = 3_000_000;
 /// Active fault and the nodes it affects.
 #[derive(Clone, Debug)]
 pub struct ActiveFault {
-    pub what: SimFaultKind,
+    pub what: SimFault,
     /// Indexes of the affected nodes.
     pub nodes: Vec<usize>,
 }

@@ -21,9 +21,10 @@ use super::fault_combinations::{
 };
 use super::fault_patterns::FaultPattern;
 use super::schedule::{
-    ClientPlan, ETCD_CLIENT_SEEDS, Fault, FaultTrigger, GREEDY_CLIENT_SEEDS, OperatorRequest,
-    RunSettings, Schedule, SimFault, Target,
+    ClientApi, ClientPlan, Fault, FaultTrigger, OperatorRequest, RunSettings, Schedule, SimFault,
+    Target,
 };
+use super::{hosts, users};
 use kvraft_chaos::link::{Distribution, Policy};
 use kvraft_known_bugs::EnabledBug;
 use kvraft_scenario::Scenario;
@@ -159,19 +160,29 @@ pub fn schedule(seed: u64, options: &SimulationOptions) -> Schedule {
     };
     let clients = clients(random, options);
     let duration = options.duration;
-    let mut schedule =
-        Schedule { seed, nodes, spares, duration, setting, faults, clients, scenario: None };
+    let mut schedule = Schedule {
+        seed,
+        nodes,
+        spares,
+        duration,
+        setting,
+        faults,
+        clients,
+        users: users::SEEDS.contains(&seed),
+        hosts: hosts::SEEDS.contains(&seed),
+        scenario: None,
+    };
     if options.faults && options.bias == Bias::default() {
         combine(random, &mut schedule);
     } else if options.bias.snapshots && options.bias.kinds.contains(&FaultCategory::Rot) {
-        schedule.faults.retain(|fault| !fault.kind().damages_file());
+        schedule.faults.retain(|fault| !fault.what.damages_file());
         damage_snapshots(random, &mut schedule);
     } else if options.bias.kinds == [FaultCategory::PowerCut, FaultCategory::Rot] {
         corrupt_during_power_cuts(random, &mut schedule);
     }
     // A sequence of faults needs a certain load, and runs with users have a model of their own.
     let has_etcd_clients =
-        options.bias.script.is_none() && options.bias.idle == 0.0 && !schedule.has_users();
+        options.bias.script.is_none() && options.bias.idle == 0.0 && !schedule.users;
     if has_etcd_clients {
         schedule.clients.extend([(); ETCD_CLIENTS].map(|()| etcd_client(random)));
     }
@@ -180,10 +191,16 @@ pub fn schedule(seed: u64, options: &SimulationOptions) -> Schedule {
         lose_ends(random, &mut schedule);
     }
     if has_etcd_clients && options.bugs == EnabledBug::none() {
-        let seeds = GREEDY_CLIENT_SEEDS;
-        let seed = seeds.start + random.below(seeds.end - seeds.start);
+        let seed = 5_900_000_000_000 + random.below(100_000_000_000);
         let pause = ms(0)..options.duration / 8;
-        schedule.clients.push(ClientPlan { seed, pause, operations: 16, ..etcd_client(random) });
+        let api = ClientApi::GreedyEtcd;
+        schedule.clients.push(ClientPlan {
+            seed,
+            api,
+            pause,
+            operations: 16,
+            ..etcd_client(random)
+        });
     }
     if is_unbiased && nodes > 2 && random.chance(0.5) {
         diverge_logs(random, &mut schedule);
@@ -197,10 +214,12 @@ pub fn schedule(seed: u64, options: &SimulationOptions) -> Schedule {
 /// Number of clients of etcd's API in a run.
 const ETCD_CLIENTS: usize = 2;
 
+/// Draws a client of etcd's API. Any range would do for its seed, but the recorded seeds that catch
+/// known bugs depend on it.
 fn etcd_client(random: &mut Random) -> ClientPlan {
     ClientPlan {
-        seed: ETCD_CLIENT_SEEDS.start
-            + random.below(ETCD_CLIENT_SEEDS.end - ETCD_CLIENT_SEEDS.start),
+        seed: 5_000_000_000 + random.below(1_000_000_000),
+        api: ClientApi::Etcd,
         session: false,
         pause: ms(0)..ms([50, 200, 400][random.below(3) as usize]),
         timeout: ms([200, 500, 2_000][random.below(3) as usize]),
@@ -238,6 +257,7 @@ fn scenario_schedule(
     };
     let client = |index| ClientPlan {
         seed: random.bits(),
+        api: ClientApi::Native,
         // Only half of the clients have a session. A client with a session repeats its request
         // until it succeeds, so an expectation learns nothing from it meanwhile.
         session: index % 2 == 0,
@@ -255,6 +275,8 @@ fn scenario_schedule(
         setting,
         faults: Vec::new(),
         clients: (0..workload.clients).map(client).collect(),
+        users: false,
+        hosts: false,
         scenario: Some(Arc::clone(scenario)),
     }
 }
@@ -313,6 +335,7 @@ fn clients(random: &mut Random, options: &SimulationOptions) -> Vec<ClientPlan> 
     let count = 1 + random.below(5);
     let client = |_| ClientPlan {
         seed: random.bits(),
+        api: ClientApi::Native,
         session: random.chance(0.7),
         pause: longest / 5..longest * (1 + random.below(4) as u32),
         timeout: ms([200, 500, 2_000][random.below(3) as usize]),

@@ -50,12 +50,8 @@ impl Trace {
         self.enabled
     }
 
-    pub(crate) fn times(&self) -> &[Instant] {
-        &self.times
-    }
-
-    /// Returns all lines.
-    pub fn into_lines(self) -> Vec<String> {
-        self.lines
+    /// Returns all lines, and the time of each.
+    pub fn into_parts(self) -> (Vec<String>, Vec<Instant>) {
+        (self.lines, self.times)
     }
 }

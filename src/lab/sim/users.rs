@@ -1,6 +1,6 @@
 //! Runs with users: the clients write with different rights, while root keeps changing them.
 //!
-//! The seed alone selects this workload, so these runs are replayed, shrunk and saved like any
+//! The schedule selects this workload, so these runs are replayed, shrunk and saved like any
 //! other. The [model](super::properties::access_control) judges each entry on each replica. Reads,
 //! passwords and the expiry of tokens belong to a node, not to its replica, and are not simulated.
 
@@ -9,7 +9,6 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::response::ClientOutcome;
-use super::schedule::SEEDS_WITH_USERS;
 use kvraft_kv::auth::{
     AuthError, AuthOperation, Caller, Envelope, Permission, PermissionKind, ROOT, Receipt,
 };
@@ -19,8 +18,8 @@ use kvraft_kv::{
 use kvraft_protocol::{RefusalReason, Request, Response};
 use kvraft_types::{NodeId, Random};
 
-/// Seeds whose runs have users.
-pub const SEEDS: Range<u64> = SEEDS_WITH_USERS;
+/// Seeds that draw a run with users.
+pub const SEEDS: Range<u64> = 7_000_000_000_000_000..8_000_000_000_000_000;
 
 /// Users other than root. A role of the same name exists for each.
 const TENANTS: [&str; 2] = ["alice", "bob"];

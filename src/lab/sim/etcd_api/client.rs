@@ -7,8 +7,8 @@ use bytes::Bytes;
 use prost::Message;
 
 use super::server::{ResponseSlot, Server, Task};
-use crate::coverage::{Coverage, FurtherEvent};
-use crate::schedule::{ClientPlan, GREEDY_CLIENT_SEEDS};
+use crate::coverage::{Coverage, CoverageEvent};
+use crate::schedule::{ClientApi, ClientPlan};
 use crate::trace::Trace;
 use crate::transcript::Transcript;
 use kvraft_checker::history::message::{Header, Request, Response};
@@ -46,7 +46,7 @@ impl EtcdClient {
             due: Some(Instant::default()),
             calls: Vec::new(),
             stream: None,
-            greed: GREEDY_CLIENT_SEEDS.contains(&plan.seed).then(Greed::default),
+            greed: (plan.api == ClientApi::GreedyEtcd).then(Greed::default),
         }
     }
 
@@ -218,20 +218,20 @@ impl Sink for Observer<'_> {
             format!("client {}'s {kind} {}", self.client, describe_response(&response, header.rev))
         });
         if let Some(event) = coverage_of(&response) {
-            self.coverage.count_further(event);
+            self.coverage.count(event);
         }
         self.generator.learn(header, &response);
         self.transcript.response(self.now, id, header, response);
     }
 }
 
-fn coverage_of(response: &Response) -> Option<FurtherEvent> {
+fn coverage_of(response: &Response) -> Option<CoverageEvent> {
     Some(match response {
-        Response::Range { .. } => FurtherEvent::RangeRead,
-        Response::Txn { .. } => FurtherEvent::Transaction,
-        Response::Watch(message) if message.compacted != 0 => FurtherEvent::WatchCompacted,
-        Response::Watch(message) if message.is_progress() => FurtherEvent::WatchProgress,
-        Response::Watch(message) if !message.events.is_empty() => FurtherEvent::WatchEvents,
+        Response::Range { .. } => CoverageEvent::RangeRead,
+        Response::Txn { .. } => CoverageEvent::Transaction,
+        Response::Watch(message) if message.compacted != 0 => CoverageEvent::WatchCompacted,
+        Response::Watch(message) if message.is_progress() => CoverageEvent::WatchProgress,
+        Response::Watch(message) if !message.events.is_empty() => CoverageEvent::WatchEvents,
         _ => return None,
     })
 }

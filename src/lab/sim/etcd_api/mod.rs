@@ -17,9 +17,9 @@ use std::rc::Rc;
 use self::client::EtcdClient;
 use self::server::Server;
 use crate::SimulatedCore;
-use crate::coverage::{Coverage, FurtherEvent};
+use crate::coverage::{Coverage, CoverageEvent};
 use crate::node::Node;
-use crate::schedule::{ETCD_CLIENT_SEEDS, GREEDY_CLIENT_SEEDS, Schedule};
+use crate::schedule::{ClientApi, Schedule};
 use kvraft_requests::{Generator, GeneratorOptions};
 use kvraft_types::NodeId;
 
@@ -39,9 +39,7 @@ pub struct EtcdApi {
 impl EtcdApi {
     pub fn new(schedule: &Schedule, has_leases: bool) -> EtcdApi {
         let plans = schedule.clients.iter().enumerate();
-        let plans = plans.filter(|(_, plan)| {
-            ETCD_CLIENT_SEEDS.contains(&plan.seed) || GREEDY_CLIENT_SEEDS.contains(&plan.seed)
-        });
+        let plans = plans.filter(|(_, plan)| plan.api != ClientApi::Native);
         let generator = Generator::new(GeneratorOptions {
             seed: schedule.seed,
             prefix: "e/".to_owned(),
@@ -72,7 +70,7 @@ impl EtcdApi {
         let behind = server.hub().figures().behind;
         server.deliver_changes(node);
         if server.hub().figures().behind > behind {
-            coverage.count_further(FurtherEvent::WatchOverflowed);
+            coverage.count(CoverageEvent::WatchOverflowed);
         }
     }
 }

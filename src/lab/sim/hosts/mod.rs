@@ -23,7 +23,7 @@ use crate::{Report, Rule, Schedule, SimulatedCore, SimulationOptions};
 use kvraft_known_bugs::{EnabledBug, HostBug};
 use world::World;
 
-/// Seeds whose runs have hosts. Every fourth has a slow link instead of an operator.
+/// Seeds that draw a run with hosts. Every fourth has a slow link instead of an operator.
 pub const SEEDS: Range<u64> = 8_000_000_000_000_000..9_000_000_000_000_000;
 
 static ONE_HISTORY: Rule = Rule {
@@ -53,10 +53,6 @@ static LINK_USE: Rule = Rule {
            leader, and holds up no small write on its way to the leader",
 };
 
-pub fn has_hosts(schedule: &Schedule) -> bool {
-    SEEDS.contains(&schedule.seed) && schedule.scenario.is_none()
-}
-
 /// Returns the search plan for a bug. It needs [`SEEDS`].
 pub fn search_for(bug: HostBug) -> BugSearch {
     let bugs = EnabledBug::with(bug);
@@ -69,7 +65,7 @@ pub(crate) fn simulate<C: SimulatedCore>(
     schedule: &Schedule,
     tracing: bool,
     report: Report,
-) -> crate::TimedReport {
+) -> Report {
     let has_slow_link = schedule.seed % 4 == 3;
     let nodes = if has_slow_link { 3 } else { schedule.nodes | 1 };
     let mut world = World::<C>::new(schedule, nodes, tracing);
@@ -90,5 +86,5 @@ pub(crate) fn simulate<C: SimulatedCore>(
         digest: world.random.bits() ^ world.steps,
         ..report
     };
-    crate::TimedReport::new(report, world.story)
+    report.with_trace(world.story)
 }

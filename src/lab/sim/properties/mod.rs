@@ -356,7 +356,6 @@ pub trait SimulatedCore: Consensus {
     fn describe(message: &Self::Message) -> String;
 
     /// Describes a message that a node passes to its own core.
-    #[doc(hidden)]
     fn describe_hint(message: &Self::Message) -> String {
         Self::describe(message)
     }

@@ -4,15 +4,19 @@ use std::fmt;
 use std::ops::Range;
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
+
 use super::{CrashLoss, OperatorRequest, Target};
+use crate::serde_time::{millis, millis_range};
 use crate::snapshot_fault::SnapshotFault;
 use kvraft_chaos::catalog::Damage;
 use kvraft_chaos::link::Policy;
 use kvraft_types::NodeId;
 
 /// Fault of a simulated cluster.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) enum SimFault {
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum SimFault {
     /// Crashes the node, which restarts when the fault ends.
     Crash {
         target: Target,
@@ -61,6 +65,7 @@ pub(crate) enum SimFault {
     },
     SlowDisk {
         target: Target,
+        #[serde(rename = "latency_millis", with = "millis_range")]
         latency: Range<Duration>,
     },
     FullDisk {
@@ -78,6 +83,7 @@ pub(crate) enum SimFault {
     /// Moves the node's clock forward.
     Jump {
         target: Target,
+        #[serde(rename = "by_millis", with = "millis")]
         by: Duration,
     },
     /// Makes the node start an election, whatever its state.
@@ -116,7 +122,7 @@ pub(crate) enum SimFault {
 
 impl SimFault {
     /// Returns true if the fault has a duration, and false if it happens in one moment.
-    pub(crate) fn lasts(&self) -> bool {
+    pub fn lasts(&self) -> bool {
         match self {
             SimFault::Campaign { .. } | SimFault::Jump { .. } | SimFault::Operator(_) => false,
             SimFault::DamageSnapshot { fault, .. } => fault.crashes,

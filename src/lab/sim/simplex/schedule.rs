@@ -17,7 +17,7 @@ pub(super) fn liars(schedule: &Schedule) -> BTreeMap<NodeId, BTreeSet<Lie>> {
     let random = &mut Random::from_seed(schedule.seed ^ 0x11a2_5000_0000_0000);
     let tolerated = FaultModel::Byzantine.tolerated(schedule.nodes as usize);
     let loses_end =
-        schedule.faults.iter().any(|fault| matches!(fault.kind(), SimFault::LoseEnd { .. }));
+        schedule.faults.iter().any(|fault| matches!(fault.what, SimFault::LoseEnd { .. }));
     let count = if random.chance(0.1) { 0 } else { tolerated.saturating_sub(loses_end.into()) };
     let mut liars = BTreeMap::new();
     while liars.len() < count {
@@ -36,7 +36,7 @@ pub(crate) fn adapt(schedule: &mut Schedule) {
     schedule.setting.segment_bytes = SEGMENT_BYTES;
     schedule.clients.iter_mut().for_each(|client| client.session = true);
     schedule.faults.retain(|fault| {
-        let is_supported = match fault.kind() {
+        let is_supported = match fault.what {
             SimFault::Wipe { .. } | SimFault::Upgrade { .. } => false,
             SimFault::Operator(request) => {
                 matches!(

@@ -111,6 +111,8 @@ impl Run<'_> {
             setting: settings(bugs),
             faults: Vec::new(),
             clients: Vec::new(),
+            users: false,
+            hosts: false,
             scenario: None,
         };
         let mut script = Script::default();
