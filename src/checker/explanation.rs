@@ -15,7 +15,9 @@ use super::shrink::IndexedOperation;
 /// other.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Explanation {
+    /// The operations, in words.
     pub lines: Vec<String>,
+    /// Reason why no store could have answered them like this.
     pub why: String,
 }
 
@@ -264,7 +266,6 @@ pub fn format_value(value: &Option<Bytes>) -> String {
 }
 
 /// Reason of a contradiction that has no more specific one.
-#[doc(hidden)]
 pub const NO_ORDER: &str = "No order of these operations, each taking effect between its call and \
                             its response, explains the responses.";
 

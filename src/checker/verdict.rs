@@ -3,11 +3,9 @@
 use std::fmt;
 
 use crate::evidence::why_without_evidence;
-use crate::history::{BadLine, History, Reader};
-use crate::judge::{
-    Limits, Subject, SubjectVerdict, UnknownReason, Violation, check_history, omitted,
-};
-use crate::store;
+use crate::history::{BadLine, History};
+use crate::judge::{Limits, Subject, SubjectVerdict, UnknownReason, Violation};
+use crate::store::check_history;
 
 /// Default limit on the search steps for each key: about 640 MB of memory.
 pub const DEFAULT_MAX_STEPS: u64 = 10_000_000;
@@ -15,6 +13,7 @@ pub const DEFAULT_MAX_STEPS: u64 = 10_000_000;
 /// Verdict on a whole history.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
+#[non_exhaustive]
 pub enum HistoryVerdict {
     /// A single copy of the data could have given every response.
     Valid,
@@ -29,17 +28,9 @@ pub enum HistoryVerdict {
 /// Returns the verdict of `kvctl check` on a history in one of the [supported
 /// formats](crate::history). It covers the operations, and the whole requests and responses.
 pub fn check(text: &str) -> Result<HistoryVerdict, BadLine> {
-    let (history, log) = read(text)?.finish_with_log();
+    let history = History::parse(text)?;
     let limits = Limits { steps: DEFAULT_MAX_STEPS, go_on: &mut |_| true };
-    Ok(combine(&history, store::check(&log, &history, limits).subjects))
-}
-
-fn read(text: &str) -> Result<Reader, BadLine> {
-    let mut reader = Reader::default();
-    for line in text.trim_start_matches('\u{feff}').lines() {
-        reader.line(line.as_bytes())?;
-    }
-    Ok(reader)
+    Ok(combine(&history, check_history(&history, limits).subjects))
 }
 
 fn combine(history: &History, subjects: Vec<Subject>) -> HistoryVerdict {
@@ -57,38 +48,6 @@ fn combine(history: &History, subjects: Vec<Subject>) -> HistoryVerdict {
         Some(reason) => HistoryVerdict::Unknown(reason),
         None if why_without_evidence(history).is_some() => HistoryVerdict::Empty,
         None => HistoryVerdict::Valid,
-    }
-}
-
-impl Reader {
-    /// Returns the history. The outcome of operations in progress stays unknown.
-    ///
-    /// A history cannot hold whole requests and responses, so they are checked here. Each property
-    /// that they violate adds a key, which any check of the history reports as violated.
-    pub fn finish(self) -> History {
-        let (mut history, log) = self.into_parts();
-        let violated = store::violated_properties(&log, &history);
-        history.keys.extend(violated.into_iter().map(omitted::key));
-        history
-    }
-}
-
-impl History {
-    /// Parses a history in one of the [supported formats](crate::history), one event per line.
-    /// Of whole requests and responses, it [keeps only the verdict](Reader::finish). [`check`] also
-    /// explains their violations.
-    pub fn parse(text: &str) -> Result<History, BadLine> {
-        Ok(read(text)?.finish())
-    }
-
-    /// Checks the history with [`DEFAULT_MAX_STEPS`].
-    pub fn check(&self) -> HistoryVerdict {
-        self.check_within(Limits { steps: DEFAULT_MAX_STEPS, go_on: &mut |_| true })
-    }
-
-    /// Checks the history within `limits`. [`check_history`] returns a verdict for each key.
-    pub fn check_within(&self, limits: Limits<'_>) -> HistoryVerdict {
-        combine(self, check_history(self, limits))
     }
 }
 
@@ -123,12 +82,18 @@ mod tests {
 
     #[test]
     fn only_a_finished_check_without_contradictions_is_valid() {
-        let reading = |value| History::parse(&WRITE_THEN_READ.replace("READ", value)).unwrap();
-        assert_eq!(reading("a").check(), HistoryVerdict::Valid);
-        assert!(matches!(reading("b").check(), HistoryVerdict::Violated(all) if all.len() == 1));
-        let stopped = reading("a").check_within(Limits { steps: 100, go_on: &mut |_| false });
-        assert_eq!(stopped, HistoryVerdict::Unknown(UnknownReason::Stopped));
-        assert_eq!(History::parse("").unwrap().check(), HistoryVerdict::Empty);
+        let reading = |value| WRITE_THEN_READ.replace("READ", value);
+        assert_eq!(check(&reading("a")).unwrap(), HistoryVerdict::Valid);
+        assert!(
+            matches!(check(&reading("b")).unwrap(), HistoryVerdict::Violated(all) if all.len() == 1)
+        );
+        let history = History::parse(&reading("a")).unwrap();
+        let stopped = check_history(&history, Limits { steps: 100, go_on: &mut |_| false });
+        assert_eq!(
+            combine(&history, stopped.subjects),
+            HistoryVerdict::Unknown(UnknownReason::Stopped)
+        );
+        assert_eq!(check("").unwrap(), HistoryVerdict::Empty);
     }
 
     #[test]
@@ -144,7 +109,7 @@ mod tests {
             call(5000, renew, ok),
             call(5300, renew, r#""fail","error":"mismatch""#),
         ];
-        let verdict = History::parse(&lines.concat().join("\n")).unwrap().check();
+        let verdict = check(&lines.concat().join("\n")).unwrap();
         assert!(matches!(&verdict, HistoryVerdict::Violated(all) if all[0].part == [0, 2, 3]));
         assert!(verdict.to_string().contains("After line 5, lease l had to live until 8.000 s"));
     }
@@ -161,7 +126,7 @@ mod tests {
             ["invoke", "ok"]
                 .map(|it| format!(r#"{{"process":1,"type":"{it}","time":0,"f":{call}}}"#))
         });
-        let verdict = History::parse(&lines.concat().join("\n")).unwrap().check().to_string();
+        let verdict = check(&lines.concat().join("\n")).unwrap().to_string();
         assert!(verdict.contains("lease l had to live until 3.000 s"), "{verdict}");
     }
 
@@ -169,7 +134,6 @@ mod tests {
     fn a_history_in_which_everything_failed_proves_nothing() {
         let text = "{:process 0, :type :invoke, :f :read}\n{:process 0, :type :fail, :f :read}";
         assert_eq!(check(text), Ok(HistoryVerdict::Empty));
-        assert_eq!(History::parse(text).unwrap().check(), HistoryVerdict::Empty);
     }
 
     #[test]

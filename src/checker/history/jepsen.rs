@@ -19,7 +19,7 @@ const REGISTER: &str = "register";
 #[derive(Debug, PartialEq)]
 pub enum Line {
     Event(Event),
-    /// Line of the process [`kubernetes`](crate::kubernetes).
+    /// Line of the process [`kubernetes`](super::kubernetes_lines).
     Kubernetes(Value),
     /// Line of the process `store` that another tool has rewritten.
     Store(Value),

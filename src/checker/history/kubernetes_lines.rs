@@ -1,4 +1,32 @@
-//! Translates the [released lines](crate::kubernetes) of the process `kubernetes` into messages.
+//! Translates the lines of the process `kubernetes` into messages: guarded writes, lists and raw
+//! watch streams.
+//!
+//! `kvctl verify` records whole messages instead, as the process `store`. One model checks both: it
+//! replays the writes in the order of their revisions, and compares every response and event.
+//!
+//! # The format
+//! The lines stand among those of a [history](crate::history). Each has `"process":"kubernetes"`,
+//! `"type":"info"`, an `id`, and optionally `node` and `time`. A response has the `id` of its
+//! request.
+//!
+//! | `f` | fields | meaning |
+//! |---|---|---|
+//! | `begin` | `prefix` | first line: no key has this prefix yet, and later lines omit it |
+//! | `txn` | `writes`, optionally `flaw` | see below |
+//! | `range` | `from`, `to`, `at`, `limit` | linearizable read; 0 means now, or no limit |
+//! | `watch` | `from`, `to`, `start` | one stream, with previous values and without fragments |
+//! | `compact` | `at` | compaction; others may compact without a line |
+//! | `done` | `rev` | response to a `txn` or `compact` |
+//! | `mismatch` | `rev`, `items` | a compare was false; `items` are the transaction's keys |
+//! | `listed` | `rev`, `items`, `count`, `more` | response to a `range` |
+//! | `events` | `events`: pairs of an item and the previous one | one message of a watch |
+//! | `progress` | `rev` | progress notification |
+//! | `failed`, `unknown` | `error` | the request had no effect, or may have one |
+//!
+//! A write is `{"key":KEY,"expect":MOD_REVISION,"delete":BOOL}`, where 0 expects an absent key. The
+//! value of a put is the transaction's `id`. `flaw` describes a further step that should make the
+//! transaction fail. An item is `[key, value, mod_revision, create_revision, version]`, and the
+//! value of a deletion is `null`. A range excludes `to`.
 
 use serde::Deserialize;
 use serde_json::Value;

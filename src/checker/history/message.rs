@@ -1,6 +1,6 @@
 //! Lines of the process `store`: whole requests and responses, in the terms of etcd's API.
 //!
-//! Each of these objects is one line. Older readers skip them.
+//! Each of these objects is one line.
 //! ```json
 //! {"process":"store","type":"info","id":7,"time":1200,"node":2,"request":{"range":{"key":"k"}}}
 //! {"process":"store","type":"info","id":7,"time":1900,"header":[17,2,"2","81"],

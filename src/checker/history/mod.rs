@@ -75,7 +75,9 @@
 //! watches for a long time records a `watch` now and then, and continues with another one from
 //! `upto` + 1.
 //!
-//! Whole requests and responses have [their own lines](crate::kubernetes).
+//! ## Whole messages
+//! `kvctl verify` also records whole requests and responses, in the terms of etcd's API, as lines
+//! of the process `store`. Lines of the process `kubernetes` are read as such messages, too.
 //!
 //! ## Histories of other tools
 //! Jepsen's histories can be read too, in EDN or JSON. Numbers are read as strings, operations
@@ -98,15 +100,20 @@ mod reader;
 mod steps;
 mod types;
 
-pub use count::Count;
-pub use event::{Event, Type};
-pub use reader::{BadLine, Reader};
-pub use types::*;
+pub use reader::BadLine;
+#[doc(hidden)]
+pub use {
+    count::Count,
+    event::{Event, Type},
+    reader::Reader,
+    types::*,
+};
 
 /// Maximum length of a line in bytes, without its line feed.
 pub const MAX_LINE: usize = 1 << 20;
 /// Maximum number of operations in a history.
 pub const MAX_OPERATIONS: usize = 10_000_000;
 /// Names of all functions.
+#[doc(hidden)]
 pub const FUNCTIONS: [&str; 9] =
     ["read", "write", "cas", "append", "delete", "txn", "lease", "lock", "watch"];

@@ -1,6 +1,7 @@
 //! Converts lines into operations. Refuses an invalid line with its number.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use thiserror::Error;
 
@@ -16,10 +17,23 @@ use kvraft_text::why_not_text;
 /// Invalid line.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("line {line}: {why}")]
+#[non_exhaustive]
 pub struct BadLine {
     /// Number of the line, from 1.
     pub line: u64,
+    /// What is wrong with the line.
     pub why: String,
+}
+
+impl History {
+    /// Parses a history in one of the [supported formats](crate::history), one event per line.
+    pub fn parse(text: &str) -> Result<History, BadLine> {
+        let mut reader = Reader::default();
+        for line in text.trim_start_matches('\u{feff}').lines() {
+            reader.line(line.as_bytes())?;
+        }
+        Ok(reader.finish())
+    }
 }
 
 /// Reads a history line by line.
@@ -53,16 +67,12 @@ impl Reader {
         self.parse_line(text).map_err(|why| BadLine { line: self.line, why })
     }
 
-    pub(crate) fn into_parts(self) -> (History, Log) {
-        (self.history, self.log)
-    }
-
-    /// Same as [`Reader::finish`], but also returns the whole requests and responses.
-    pub fn finish_with_log(mut self) -> (History, Log) {
+    /// Returns the history. The outcome of operations in progress stays unknown.
+    pub fn finish(mut self) -> History {
         for key in self.log.keys() {
             intern_key(key, &mut self.indexes, &mut self.history.keys);
         }
-        (self.history, self.log)
+        History { messages: Arc::new(self.log), ..self.history }
     }
 
     fn parse_line(&mut self, text: &[u8]) -> Result<(), String> {
@@ -177,7 +187,7 @@ impl Reader {
         let Some(process @ &mut Process::Busy(index)) = self.processes.get_mut(&number) else {
             return Err(format!("process {number} ends a {} that it never began", event.f));
         };
-        let History { keys, operations } = &mut self.history;
+        let History { keys, operations, .. } = &mut self.history;
         let operation = &mut operations[index];
         let began = operation.call.name();
         // Only the names are compared, because the function determines the kind of key.

@@ -1,9 +1,12 @@
 //! Data types of a history.
 
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+
+use super::log::Log;
 
 /// Position in a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -201,8 +204,10 @@ impl Outcome {
 }
 
 /// Complete history, with the operations in the order of their calls.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default)]
 pub struct History {
     pub keys: Vec<Key>,
     pub operations: Vec<Operation>,
+    /// Whole requests and responses. They are shared, because they make up most of a history.
+    pub messages: Arc<Log>,
 }

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use super::leases::Expiry;
-use crate::history::log::Log;
 use crate::history::{Call, History, Outcome};
 
 /// Write that attached its key to a lease.
@@ -24,12 +23,12 @@ pub struct Attachments {
 }
 
 impl Attachments {
-    pub fn of(history: &History, log: &Log, expiries: &[Expiry]) -> Attachments {
+    pub fn of(history: &History, expiries: &[Expiry]) -> Attachments {
         let may_have_run = |it: &Outcome| !matches!(it, Outcome::Failed | Outcome::Mismatch);
         let operations =
             || history.operations.iter().enumerate().filter(|(_, it)| may_have_run(&it.outcome));
         // The model of whole messages reports an early end itself, and tells which lease it was.
-        let expiries = if log.covers_operations { &[] } else { expiries };
+        let expiries = if history.messages.covers_operations { &[] } else { expiries };
         let mut ends = BTreeMap::from_iter(expiries.iter().map(|it| (it.lease, it.from.line)));
         for (_, revocation) in operations().filter(|(_, it)| it.call == Call::Revoke) {
             ends.entry(revocation.key).and_modify(|end| *end = revocation.called.line.min(*end));

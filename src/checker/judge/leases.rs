@@ -13,7 +13,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::history::log::Log;
 use crate::history::{Call, Found, History, HistoryPosition, Outcome};
 use crate::linearizable;
 use crate::multi_key::{ALIVE, CellStep, MultiKeyOperation};
@@ -60,7 +59,7 @@ struct LeaseLifetime {
 }
 
 /// Returns the ends of all leases that may have ended within the history.
-pub fn expiries(history: &History, log: &Log) -> Vec<Expiry> {
+pub fn expiries(history: &History) -> Vec<Expiry> {
     let mut lifetimes: BTreeMap<usize, LeaseLifetime> = BTreeMap::new();
     for operation in &history.operations {
         let granted = match (&operation.call, &operation.outcome) {
@@ -73,7 +72,8 @@ pub fn expiries(history: &History, log: &Log) -> Vec<Expiry> {
         if let Some(lifetime) = granted {
             lease.ttl.get_or_insert_with(|| {
                 lease.granted = operation.called.line;
-                lease.wrong_clock = operation.called.time.and_then(|it| log.next_wrong_clock(it));
+                lease.wrong_clock =
+                    operation.called.time.and_then(|it| history.messages.next_wrong_clock(it));
                 lifetime
             });
         }

@@ -24,7 +24,6 @@ mod attachments;
 mod durability;
 mod fencing_tokens;
 pub(crate) mod leases;
-pub(crate) mod omitted;
 mod partition;
 mod revisions;
 mod steps;
@@ -36,17 +35,18 @@ use self::attachments::Attachments;
 pub use self::leases::Expiry;
 use self::leases::expiries;
 use super::explanation::Explanation;
-use super::history::log::Log;
 use super::history::{History, KeyKind};
 pub use crate::property::Property;
 
 /// Violation of a property.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
+    /// Property that does not hold.
     pub property: Property,
     /// Smallest contradictory part that was found, as indexes of operations in the order of their
     /// calls.
     pub part: Vec<usize>,
+    /// Explanation of that part for readers.
     pub story: Explanation,
 }
 
@@ -102,16 +102,11 @@ pub struct Limits<'a> {
 /// transactions, leases and locks. Other violations are only reported.
 const MAX_SHRUNK: usize = 10;
 
-/// Checks all keys of a history. Each key belongs to one subject, and the subjects are in the order
-/// of their first keys.
-pub fn check_history(history: &History, limits: Limits<'_>) -> Vec<Subject> {
-    check_with_clocks(history, &Log::default(), limits)
-}
-
-/// Same as [`check_history`], but leases may end early where `log` knows of a wrong clock.
-pub(crate) fn check_with_clocks(history: &History, log: &Log, limits: Limits<'_>) -> Vec<Subject> {
-    let expiries = expiries(history, log);
-    let watches = watches::ChangeIndex::of(history, Attachments::of(history, log, &expiries));
+/// Searches for an order of the operations of all keys. Each key belongs to one subject, and the
+/// subjects are in the order of their first keys.
+pub(crate) fn check_operations(history: &History, limits: Limits<'_>) -> Vec<Subject> {
+    let expiries = expiries(history);
+    let watches = watches::ChangeIndex::of(history, Attachments::of(history, &expiries));
     let Limits { steps, go_on } = limits;
     let (mut stopped, mut done, mut violated) = (false, 0, BTreeMap::new());
     let mut results = Vec::new();
@@ -149,7 +144,6 @@ pub(crate) fn check_with_clocks(history: &History, log: &Log, limits: Limits<'_>
         *violated += usize::from(matches!(verdict, SubjectVerdict::Violated(_)));
         results.push(Subject { keys, verdict });
     }
-    results.extend(omitted::subjects(history));
     results.sort_by_key(|subject| subject.keys[0]);
     results
 }

@@ -1,6 +1,6 @@
 //! The first violation of each rule, with its explanation.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use crate::explanation::{Explanation, describe_operation};
 use crate::history::log::{Answer, Topic};
@@ -72,7 +72,7 @@ pub enum Form {
     EarlyEnd { from: u64, until: u64 },
 }
 
-/// Facts about a violation for which [`Violation`] has no fields.
+/// Facts that only a [`Violation`] of the model has.
 #[derive(Clone, Debug, Default)]
 pub struct Details {
     pub form: Option<Form>,
@@ -211,10 +211,6 @@ impl<'a> Findings<'a> {
         if let Err(finding) = checked {
             self.add(finding);
         }
-    }
-
-    pub fn properties(&self) -> BTreeSet<Property> {
-        self.0.keys().map(|(rule, _)| rule.property()).collect()
     }
 
     /// `all_keys` names the violation of a request without keys.

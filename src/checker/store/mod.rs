@@ -45,6 +45,7 @@ mod version;
 mod watches;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use self::findings::Findings;
 pub use self::findings::{CitedRequest, Details, Form};
@@ -54,7 +55,7 @@ pub use self::story::describe_response;
 use crate::history::log::{Answer, Log};
 use crate::history::message::{Line, Response};
 use crate::history::{History, Key};
-use crate::judge::{Limits, Property, Subject, SubjectVerdict, UnknownReason, check_with_clocks};
+use crate::judge::{Limits, Subject, SubjectVerdict, UnknownReason, check_operations};
 
 /// Verdicts of the model and of the search.
 pub struct Verdicts {
@@ -63,9 +64,10 @@ pub struct Verdicts {
     pub details: BTreeMap<usize, Details>,
 }
 
-/// Same as [`check_history`](crate::judge::check_history), but also checks `log`, which must come
-/// from the same reader. Each rule that the log violates adds a subject with its first violation.
-pub fn check(log: &Log, history: &History, Limits { steps, go_on }: Limits<'_>) -> Verdicts {
+/// Checks a history: its whole messages against the model, and its operations by a search. Each
+/// rule that the messages violate adds a subject with its first violation.
+pub fn check_history(history: &History, Limits { steps, go_on }: Limits<'_>) -> Verdicts {
+    let log = &*history.messages;
     let mut verdicts = Verdicts { subjects: Vec::new(), details: BTreeMap::new() };
     let mut others = Vec::new();
     if let Some(own_keys) = log.own_keys() {
@@ -82,7 +84,7 @@ pub fn check(log: &Log, history: &History, Limits { steps, go_on }: Limits<'_>) 
         }
         others.extend(own_keys.map(|key| Subject { keys: vec![key], verdict: verdict.clone() }));
     }
-    others.extend(check_with_clocks(history, log, Limits { steps, go_on }));
+    others.extend(check_operations(history, Limits { steps, go_on }));
     verdicts.subjects.extend(others);
     keep_worst_verdicts(&mut verdicts.subjects);
     verdicts
@@ -92,18 +94,9 @@ pub fn check(log: &Log, history: &History, Limits { steps, go_on }: Limits<'_>) 
 pub fn check_lines(lines: impl IntoIterator<Item = Line>) -> Result<Verdicts, String> {
     let mut log = Log::default();
     (1..).zip(lines).try_for_each(|(number, line)| log.add(number, line))?;
-    let history =
-        History { keys: log.own_keys().into_iter().flatten().collect(), operations: Vec::new() };
-    Ok(check(&log, &history, Limits { steps: 1, go_on: &mut |_| true }))
-}
-
-/// Returns the properties that `log` violates, without explanations.
-pub(crate) fn violated_properties(log: &Log, history: &History) -> BTreeSet<Property> {
-    let mut findings = Findings::default();
-    if log.prefix.is_some() {
-        check_log(log, history, &mut findings, &mut || true);
-    }
-    findings.properties()
+    let keys = log.own_keys().into_iter().flatten().collect();
+    let history = History { keys, operations: Vec::new(), messages: Arc::new(log) };
+    Ok(check_history(&history, Limits { steps: 1, go_on: &mut |_| true }))
 }
 
 /// Returns `None` if `go_on` has stopped the check.
@@ -166,9 +159,9 @@ pub struct Counts {
 }
 
 impl Counts {
-    pub fn of(log: &Log) -> Counts {
+    pub fn of(history: &History) -> Counts {
         let mut counts = Counts::default();
-        for answer in log.exchanges.iter().flat_map(|it| it.answers()) {
+        for answer in history.messages.exchanges.iter().flat_map(|it| it.answers()) {
             counts.responses += u64::from(!answer.is_error());
             match answer.response() {
                 Response::Txn { succeeded: true, responses } if responses.len() > 1 => {

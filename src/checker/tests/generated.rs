@@ -1,9 +1,10 @@
 //! Large histories that are correct by construction.
 
 use super::{check_all, read, verdicts};
+use crate::check_history;
 use crate::generate::{GeneratorOptions, generate};
 use crate::history::History;
-use crate::judge::{Limits, SubjectVerdict, check_history};
+use crate::judge::{Limits, SubjectVerdict};
 
 fn history(plan: &GeneratorOptions) -> History {
     let lines: String = generate(plan).iter().map(|event| event.to_line()).collect();
@@ -40,12 +41,12 @@ fn a_check_reports_whether_it_was_stopped_or_ran_out_of_steps() {
     use crate::judge::UnknownReason;
     let history = history(&GeneratorOptions { keys: 2, ..GeneratorOptions::default() });
     let stopped =
-        check_history(&history, Limits { steps: 1_000_000, go_on: &mut |keys| keys == 0 });
+        check_history(&history, Limits { steps: 1_000_000, go_on: &mut |keys| keys == 0 }).subjects;
     // The smaller subject is checked first.
     let stopped = verdicts(stopped);
     assert!(stopped.contains(&SubjectVerdict::Valid), "{stopped:?}");
     assert!(stopped.contains(&SubjectVerdict::Unknown(UnknownReason::Stopped)), "{stopped:?}");
-    let few = check_history(&history, Limits { steps: 10, go_on: &mut |_| true });
+    let few = check_history(&history, Limits { steps: 10, go_on: &mut |_| true }).subjects;
     assert_eq!(
         verdicts(few),
         [

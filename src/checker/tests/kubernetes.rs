@@ -2,7 +2,7 @@
 
 use crate::history::{BadLine, Reader};
 use crate::judge::{Limits, SubjectVerdict};
-use crate::kubernetes::{Symptom, check_with_symptoms};
+use crate::store::{Form, Verdicts, check_history};
 
 /// Each line is an id, a function and its fields. The outcomes of 4, 5 and 11 are unknown.
 const CORRECT: &str = r#"0 begin "prefix":"p/"
@@ -57,8 +57,8 @@ fn read(text: &str) -> Result<Reader, BadLine> {
 }
 
 fn violations(text: &str) -> Result<Vec<String>, BadLine> {
-    let (history, log) = read(text)?.finish_with_log();
-    let subjects = log.check_with(&history, Limits { steps: 1_000, go_on: &mut |_| true });
+    let history = read(text)?.finish();
+    let subjects = check_history(&history, Limits { steps: 1_000, go_on: &mut |_| true }).subjects;
     let stories = subjects.into_iter().filter_map(|subject| match subject.verdict {
         SubjectVerdict::Violated(it) => Some(it.story.lines.join("\n") + "\n" + &it.story.why),
         _ => None,
@@ -133,8 +133,8 @@ fn each_violated_rule_is_reported_with_its_lines() {
 }
 
 #[test]
-fn only_the_narrow_form_of_a_violation_has_a_symptom_and_it_hides_no_other() {
-    use Symptom::*;
+fn only_a_narrow_violation_has_a_form_and_it_hides_no_other() {
+    use Form::*;
     let failed = r#"4 unknown "error":"timeout""#;
     let compacted = r#"{"process":"kubernetes","type":"info","id":4,"f":"failed","error":"TEXT"}"#;
     let compacted = compacted.replace("TEXT", "the required revision has been compacted");
@@ -150,13 +150,14 @@ fn only_the_narrow_form_of_a_violation_has_a_symptom_and_it_hides_no_other() {
         (r#"progress "rev":7"#, r#"progress "rev":6"#, &[Some(BeforeStart)]),
         (r#""from":"b""#, r#""from":"c""#, &[None]),
     ] {
-        let (history, log) = read(&CORRECT.replace(old, new)).unwrap().finish_with_log();
+        let history = read(&CORRECT.replace(old, new)).unwrap().finish();
         let limits = Limits { steps: 1_000, go_on: &mut |_| true };
-        let (subjects, symptoms) = check_with_symptoms(&log, &history, limits);
+        let Verdicts { subjects, details } = check_history(&history, limits);
         let violated =
             (0..subjects.len()).filter(|it| subjects[*it].verdict != SubjectVerdict::Valid);
-        let found: Vec<_> = violated.map(|index| symptoms.get(&index).copied()).collect();
-        // One wrong line may violate further rules, which have no symptoms.
+        let found: Vec<_> =
+            violated.map(|index| details.get(&index).and_then(|it| it.form)).collect();
+        // One wrong line may violate further rules, which have no form.
         assert!(found.starts_with(expected), "{new}: {found:?}");
         assert!(found[expected.len()..].iter().all(Option::is_none), "{new}: {found:?}");
     }

@@ -10,17 +10,16 @@ mod reader;
 mod store;
 mod watches;
 
-use super::history::{BadLine, History, Reader};
-use super::judge::{Limits, Subject, SubjectVerdict, check_history};
+use super::check_history;
+use super::history::{BadLine, History};
+use super::judge::{Limits, Subject, SubjectVerdict};
 
 fn read(text: &str) -> Result<History, BadLine> {
-    let mut reader = Reader::default();
-    text.lines().try_for_each(|line| reader.line(line.as_bytes()))?;
-    Ok(reader.finish())
+    History::parse(text)
 }
 
 fn check_all(history: &History) -> Vec<SubjectVerdict> {
-    verdicts(check_history(history, Limits { steps: 1_000_000, go_on: &mut |_| true }))
+    verdicts(check_history(history, Limits { steps: 1_000_000, go_on: &mut |_| true }).subjects)
 }
 
 fn verdicts(subjects: Vec<Subject>) -> Vec<SubjectVerdict> {

@@ -36,8 +36,8 @@ fn violations(steps: &[&str]) -> Vec<(String, Option<Form>)> {
         });
         responses.iter().for_each(|it| line(id, format!(r#""header":[{rev}],"response":{it}"#)));
     }
-    let (history, log) = reader.finish_with_log();
-    let verdicts = store::check(&log, &history, Limits { steps: 1, go_on: &mut |_| true });
+    let history = reader.finish();
+    let verdicts = store::check_history(&history, Limits { steps: 1, go_on: &mut |_| true });
     let found = verdicts.details.iter().map(|(index, details)| {
         let subject = &verdicts.subjects[*index];
         let SubjectVerdict::Violated(violation) = &subject.verdict else { unreachable!() };

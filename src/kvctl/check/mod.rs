@@ -17,10 +17,10 @@ use std::time::{Duration, Instant};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
+use kvraft_checker::check_history;
 use kvraft_checker::evidence::why_without_evidence;
 use kvraft_checker::history::{History, KeyKind, MAX_LINE, Reader};
 use kvraft_checker::judge::{Limits, Subject, SubjectVerdict};
-use kvraft_checker::kubernetes::Log;
 use kvraft_cli::Global;
 use kvraft_cli::common::interrupt::Interrupt;
 use kvraft_cli::common::job::{Job, Needs};
@@ -139,7 +139,7 @@ async fn run(global: &Global, command: Check) -> CommandResult {
     let read = timeout(command.timeout, run_blocking(move || read_history(&file))).await;
     drop(reading);
     let is_read = read.is_ok();
-    let (history, log) = if let Ok(read) = read { read?? } else { Default::default() };
+    let history = if let Ok(read) = read { read?? } else { Default::default() };
     let done = Arc::new(AtomicUsize::new(0));
     let stop = Arc::new(AtomicBool::new(false));
     let deadline = began + command.timeout;
@@ -150,8 +150,8 @@ async fn run(global: &Global, command: Check) -> CommandResult {
             is_done.store(keys, Ordering::Relaxed);
             Instant::now() < deadline && !is_stopped.load(Ordering::Relaxed)
         };
-        let subjects = log.check_with(&history, Limits { steps, go_on: &mut go_on });
-        let properties = properties(&history, &log, &subjects);
+        let subjects = check_history(&history, Limits { steps, go_on: &mut go_on }).subjects;
+        let properties = properties(&history, &subjects);
         (history, subjects, properties)
     });
     tokio::pin!(work);
@@ -252,7 +252,7 @@ pub async fn run_blocking<T: Send + 'static>(
 
 /// Reads a history. The size of a line is limited, so that a line without an end cannot exhaust
 /// memory.
-fn read_history(path: &Path) -> Result<(History, Log), Failure> {
+fn read_history(path: &Path) -> Result<History, Failure> {
     let is_stdin = path.as_os_str() == "-";
     let name = match is_stdin {
         true => "standard input".to_owned(),
@@ -271,7 +271,7 @@ fn read_history(path: &Path) -> Result<(History, Log), Failure> {
         line.clear();
         let most = MAX_LINE as u64 + 2;
         if (&mut input).take(most).read_until(b'\n', &mut line).map_err(cannot)? == 0 {
-            return Ok(reader.finish_with_log());
+            return Ok(reader.finish());
         }
         let text = line.strip_suffix(b"\n").unwrap_or(&line);
         reader.line(text).map_err(|bad| Failure::usage(format!("{name}, {bad}")))?;

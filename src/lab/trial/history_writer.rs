@@ -5,7 +5,6 @@
 
 use std::collections::BTreeSet;
 use std::io::Write;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use serde_json::{Value, json};
@@ -18,7 +17,6 @@ use super::workload::WorkloadKind;
 use kvraft_checker::history::{
     Call, Event, Found, History, Outcome, Reader, Step, TxnAction, Type,
 };
-use kvraft_checker::kubernetes::Log;
 
 /// Outcome of an operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -69,8 +67,6 @@ pub struct HistoryWriter {
 #[derive(Clone, Debug)]
 pub struct RecordedHistory {
     pub history: History,
-    /// Whole requests and responses, for the checker's model.
-    pub log: Arc<Log>,
     /// XXH3 (64 bits) of the lines, hexadecimal.
     pub hash: String,
     pub lines: u64,
@@ -183,10 +179,9 @@ impl HistoryWriter {
         if let Some(Err(error)) = self.out.as_mut().map(|out| out.flush()) {
             self.error.get_or_insert(format!("the history cannot be written: {error}"));
         }
-        let (history, log) = self.reader.finish_with_log();
+        let history = self.reader.finish();
         let hash = format!("{:016x}", self.hash.digest());
-        let log = Arc::new(log);
-        RecordedHistory { history, log, hash, lines: self.lines, trouble: self.error }
+        RecordedHistory { history, hash, lines: self.lines, trouble: self.error }
     }
 }
 
@@ -367,7 +362,7 @@ mod tests {
         assert_eq!(writer.progress().writes, 4, "a keep-alive is not a write");
         let recording = writer.finish();
         assert_eq!(recording.trouble, None);
-        let History { keys, operations } = &recording.history;
+        let History { keys, operations, .. } = &recording.history;
         for (operation, (planned, outcome, key, lease)) in operations.iter().zip(&all) {
             assert_eq!((operation.call.name(), &operation.outcome), (planned.call.name(), outcome));
             assert_eq!(keys[operation.key].name, *key);

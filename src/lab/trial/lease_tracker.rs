@@ -132,7 +132,8 @@ mod tests {
     use crate::history_handle::HistoryHandle;
     use crate::planned_operation::PlannedOperation;
     use crate::workload::WorkloadKind;
-    use kvraft_checker::judge::{Limits, SubjectVerdict, check_history};
+    use kvraft_checker::check_history;
+    use kvraft_checker::judge::{Limits, SubjectVerdict};
 
     /// Returns the checker's verdicts on a lease of one hour that ends at once.
     fn judged(upset: impl FnOnce(&HistoryHandle), upset_before: bool) -> Vec<SubjectVerdict> {
@@ -159,7 +160,11 @@ mod tests {
         let recording = history_handle.finish().unwrap();
         assert_eq!(recording.trouble, None);
         let limits = Limits { steps: 100_000, go_on: &mut |_| true };
-        check_history(&recording.history, limits).into_iter().map(|it| it.verdict).collect()
+        check_history(&recording.history, limits)
+            .subjects
+            .into_iter()
+            .map(|it| it.verdict)
+            .collect()
     }
 
     #[test]

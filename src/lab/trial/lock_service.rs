@@ -77,9 +77,10 @@ mod tests {
     use crate::history_writer::Invocation;
     use crate::planned_operation::PlannedOperation;
     use crate::workload::WorkloadKind;
+    use kvraft_checker::check_history;
     use kvraft_checker::history::Call;
     use kvraft_checker::judge::Property;
-    use kvraft_checker::judge::{Limits, SubjectVerdict, check_history};
+    use kvraft_checker::judge::{Limits, SubjectVerdict};
 
     /// Records the responses of one lock to clients with leases of one hour, each a process.
     /// Returns the violated property, if there is one.
@@ -125,7 +126,7 @@ mod tests {
         let recording = history_handle.finish().unwrap();
         assert_eq!(recording.trouble, None);
         let limits = Limits { steps: 100_000, go_on: &mut |_| true };
-        let judged = check_history(&recording.history, limits);
+        let judged = check_history(&recording.history, limits).subjects;
         judged.into_iter().find_map(|it| match it.verdict {
             SubjectVerdict::Violated(violation) => Some(violation.property),
             _ => None,

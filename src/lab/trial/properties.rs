@@ -8,7 +8,6 @@ use super::evidence;
 use super::known_bugs::{BugMatch, BugMatches};
 use kvraft_checker::history::{History, KeyKind};
 use kvraft_checker::judge::{Property, Subject, SubjectVerdict, Violation};
-use kvraft_checker::kubernetes::Log;
 use kvraft_checker::store::Counts;
 
 /// Maximum number of violations that are explained.
@@ -41,8 +40,8 @@ pub struct PropertyResult {
 
 /// Returns the verdicts on all properties. If the search of a subject gave up, each property of its
 /// kind stays undecided, unless another subject violates it.
-pub fn properties(history: &History, log: &Log, subjects: &[Subject]) -> Vec<PropertyResult> {
-    let messages = Counts::of(log);
+pub fn properties(history: &History, subjects: &[Subject]) -> Vec<PropertyResult> {
+    let messages = Counts::of(history);
     Property::ALL.into_iter().map(|it| verdict(history, messages, subjects, it)).collect()
 }
 

@@ -133,7 +133,7 @@ fn data<'a>(
     path: &str,
 ) -> ReportData<'a> {
     let history = record.history();
-    let properties = properties(history, &record.recording.log, &judgement.subjects);
+    let properties = properties(history, &judgement.subjects);
     let summary = Summary::of(record, judgement, &properties, known);
     // The page begins with the violation that the reason describes.
     let is_main = |it: &FoundViolation<'_>| Some(it.index) == summary.subject;

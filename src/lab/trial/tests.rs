@@ -66,7 +66,6 @@ pub(crate) fn record(events: &[Event]) -> TrialRecording {
         watches: None,
         recording: RecordedHistory {
             history: reader.finish(),
-            log: Default::default(),
             hash: "abc".into(),
             lines,
             trouble: None,

@@ -14,6 +14,7 @@ use super::leader_monitor::Leadership;
 use super::rare_states::RareState;
 use super::watchers::WatchObservations;
 use super::workload::Workload;
+use kvraft_checker::check_history;
 use kvraft_checker::evidence::has_acknowledged_write;
 use kvraft_checker::history::History;
 use kvraft_checker::judge::{Limits, Subject, SubjectVerdict};
@@ -103,7 +104,7 @@ impl TrialRecording {
     /// Checks the history for contradictions. This takes a while, so it must not run on an event
     /// loop.
     pub fn judge(&self, limits: Limits<'_>) -> TrialResult {
-        let subjects = self.recording.log.check_with(self.history(), limits);
+        let subjects = check_history(self.history(), limits).subjects;
         let verdict = self.verdict(&subjects, &self.checks);
         TrialResult { subjects, verdict }
     }

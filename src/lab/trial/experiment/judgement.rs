@@ -14,7 +14,7 @@ use crate::summary::Summary;
 use crate::verdict::{TrialRecording, TrialResult};
 use kvraft_checker::DEFAULT_MAX_STEPS;
 use kvraft_checker::judge::Limits;
-use kvraft_checker::store::{self, Details, Verdicts};
+use kvraft_checker::store::{Details, Verdicts, check_history};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -85,14 +85,14 @@ fn judge(
         began.elapsed() < timeout && !progress.must_stop.load(Ordering::Relaxed)
     };
     let limits = Limits { steps: DEFAULT_MAX_STEPS, go_on: &mut go_on };
-    let verdicts = store::check(&record.recording.log, record.history(), limits);
+    let verdicts = check_history(record.history(), limits);
     let limits = Limits { steps: DEFAULT_MAX_STEPS, go_on: &mut go_on };
     let (verdict, known_bugs) = known_bugs::judge(&record, &verdicts, accepted, limits);
     let Verdicts { subjects, details } = verdicts;
     let result = TrialResult { subjects, verdict };
     let took = began.elapsed();
     let statistics = Statistics::of(&record);
-    let properties = properties(record.history(), &record.recording.log, &result.subjects);
+    let properties = properties(record.history(), &result.subjects);
     let summary = Summary::of(&record, &result, &properties, &known_bugs);
     Judgement { record, result, known_bugs, details, statistics, properties, summary, took }
 }

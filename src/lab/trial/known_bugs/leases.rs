@@ -12,8 +12,8 @@ use std::time::Duration;
 use crate::verdict::TrialRecording;
 use kvraft_chaos::FaultKind;
 use kvraft_checker::history::{Call, Found, History, Outcome};
-use kvraft_checker::judge::{Limits, Subject, SubjectVerdict, check_history};
-use kvraft_checker::store::{Form, Verdicts};
+use kvraft_checker::judge::{Limits, Subject, SubjectVerdict};
+use kvraft_checker::store::{Form, Verdicts, check_history};
 use kvraft_etcd_client::known_bugs::{KnownBug, PAUSED_LESSOR, STALLED_LESSOR};
 
 /// Each bug with the kinds of fault that keep a leader from noticing its successor.
@@ -65,7 +65,7 @@ pub fn explain(
             continue;
         }
         let relaxed = without_lifetimes(record.history(), &leases);
-        let mut valid = check_history(&relaxed, Limits { steps, go_on });
+        let mut valid = check_history(&relaxed, Limits { steps, go_on }).subjects;
         valid.retain(|subject| subject.verdict == SubjectVerdict::Valid);
         for (index, subject) in candidates {
             if valid.iter().any(|it| it.keys == subject.keys) {
@@ -112,9 +112,9 @@ fn leases_during(history: &History, periods: &[Period]) -> BTreeSet<usize> {
     leases
 }
 
-/// Returns a history in which `leases` promise no lifetime.
+/// Returns the operations of a history, in which `leases` promise no lifetime.
 fn without_lifetimes(history: &History, leases: &BTreeSet<usize>) -> History {
-    let mut relaxed = history.clone();
+    let mut relaxed = History { messages: Default::default(), ..history.clone() };
     for operation in relaxed.operations.iter_mut().filter(|it| leases.contains(&it.key)) {
         if let Call::Grant(lifetime) = &mut operation.call {
             *lifetime = Duration::ZERO;

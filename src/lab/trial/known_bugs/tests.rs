@@ -1,7 +1,5 @@
 //! Histories with a known bug, and their nearest neighbours that must not match.
 
-use std::sync::Arc;
-
 use super::*;
 use crate::check::Unmet;
 use crate::{InjectedFault, Leadership};
@@ -39,10 +37,8 @@ fn record(build: &str, operations: &[&str], log: &[&str]) -> TrialRecording {
         let line = format!(r#"{{"process":"kubernetes","type":"info",{fields}}}"#);
         reader.line(line.as_bytes()).unwrap();
     }
-    let (history, log) = reader.finish_with_log();
     let mut record = crate::tests::record(&[]);
-    record.recording.history = history;
-    record.recording.log = Arc::new(log);
+    record.recording.history = reader.finish();
     record.cluster.build = build.to_owned();
     record.checks.clear();
     record
@@ -51,7 +47,7 @@ fn record(build: &str, operations: &[&str], log: &[&str]) -> TrialRecording {
 /// Returns the verdict, and the names of the bugs that match.
 fn outcome(record: &TrialRecording, accepted: &[&'static str]) -> (TrialVerdict, String) {
     let limits = Limits { steps: 10_000, go_on: &mut |_| true };
-    let verdicts = kvraft_checker::store::check(&record.recording.log, record.history(), limits);
+    let verdicts = kvraft_checker::check_history(record.history(), limits);
     let limits = Limits { steps: 10_000, go_on: &mut |_| true };
     let (verdict, matches) = judge(record, &verdicts, &accepted.iter().copied().collect(), limits);
     (verdict, Vec::from_iter(matches.bugs().iter().map(|it| it.name)).join(" "))

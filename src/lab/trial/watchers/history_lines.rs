@@ -146,9 +146,10 @@ mod tests {
     use crate::history_writer::{Invocation, OperationEnd};
     use crate::planned_operation::PlannedOperation;
     use crate::workload::WorkloadKind;
+    use kvraft_checker::check_history;
     use kvraft_checker::history::{Call, Found, Outcome};
     use kvraft_checker::judge::Property;
-    use kvraft_checker::judge::{Limits, SubjectVerdict, check_history};
+    use kvraft_checker::judge::{Limits, SubjectVerdict};
     use kvraft_etcd_client::KeyValue;
 
     /// Records ten writes and a watch that received all but one of them. Returns the checker's
@@ -181,7 +182,11 @@ mod tests {
         let recording = history_handle.finish().unwrap();
         assert_eq!(recording.trouble, None);
         let limits = Limits { steps: 100_000, go_on: &mut |_| true };
-        check_history(&recording.history, limits).into_iter().map(|it| it.verdict).collect()
+        check_history(&recording.history, limits)
+            .subjects
+            .into_iter()
+            .map(|it| it.verdict)
+            .collect()
     }
 
     #[test]
