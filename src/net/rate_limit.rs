@@ -69,12 +69,6 @@ impl LogThrottle {
     pub fn allow(&self) -> Option<u64> {
         allow_at(self, Instant::now())
     }
-
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `allow`")]
-    pub fn speak(&self) -> Option<u64> {
-        self.allow()
-    }
 }
 
 #[cfg(test)]

@@ -59,10 +59,6 @@ impl RequestLimits {
     }
 }
 
-/// Maximum bytes of an encoded query up to version 7. A range of one key contains the key twice,
-/// and any key that fits a command must be readable.
-pub const MAX_QUERY_BYTES: usize = 2 * MAX_REQUEST_BYTES;
-
 /// Maximum bytes of keys and values in one answer, plus [`ITEM_OVERHEAD_BYTES`] for each item. The
 /// item that exceeds the limit is left for the next answer, but the first item always fits.
 pub const MAX_ANSWER_PAYLOAD_BYTES: usize = 1 << 20;
@@ -77,9 +73,6 @@ pub const RESPONSE_OVERHEAD_BYTES: usize = 64;
 /// the whole transaction is refused. One item beyond [`MAX_REQUEST_BYTES`] does not count, so that
 /// any value can be replaced with another and returned.
 pub const MAX_RESULT_PAYLOAD_BYTES: usize = 2 * MAX_REQUEST_BYTES;
-
-/// Maximum bytes of an encoded outcome without such an item.
-pub const MAX_OUTCOME_BYTES: usize = MAX_RESULT_PAYLOAD_BYTES + (64 << 10);
 
 /// Maximum bytes of an encoded answer or outcome without such an item. Clients that know only
 /// version 7 read no more.

@@ -41,30 +41,6 @@ impl Query {
     }
 }
 
-impl Query {
-    /// True if the answer may require visiting any number of keys, although its size is bounded.
-    pub fn may_take_long(&self) -> bool {
-        match self {
-            Query::Range(range) => {
-                let is_in_order =
-                    range.sort_target == SortTarget::Key && range.sort_order != SortOrder::Descend;
-                let filters = [
-                    range.revision,
-                    range.min_mod_revision,
-                    range.max_mod_revision,
-                    range.min_create_revision,
-                    range.max_create_revision,
-                ];
-                !is_in_order || range.skip > 0 || filters != [Revision(0); 5]
-            }
-            Query::Transaction(_) => true,
-            Query::Get { .. } | Query::Lease { .. } | Query::Leases { .. } | Query::Revision => {
-                false
-            }
-        }
-    }
-}
-
 /// Callback for each key visited: true to continue. Once it returns false, the answer is no longer
 /// needed and may be wrong.
 pub type CancelCheck<'a> = &'a dyn Fn() -> bool;

@@ -13,7 +13,6 @@ const SAMPLED_KEYS: usize = 64;
 
 impl StateMachine {
     /// Estimates the bytes of stored data that an operation would return now.
-    #[doc(hidden)]
     pub fn expected_result_bytes(&self, operation: &Operation) -> usize {
         match operation {
             Operation::Transaction(transaction) => self.result_bytes(transaction),

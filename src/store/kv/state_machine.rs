@@ -170,7 +170,6 @@ impl StateMachine {
 
     /// Returns the store. Its versions are handles that share the stored bytes, so a list of them
     /// takes little memory.
-    #[doc(hidden)]
     pub fn store(&self) -> &Store {
         &self.store
     }
@@ -243,7 +242,6 @@ impl StateMachine {
 
     /// True if a watch cannot begin at `revision`, because its changes may have been made before
     /// the machine kept a history.
-    #[doc(hidden)]
     pub fn lacks_changes_at(&self, revision: Revision) -> bool {
         // Before there was a history, an entry made at most one revision. So a higher revision
         // comes from a bump, and has no changes.

@@ -16,7 +16,6 @@ impl Command {
         self.validate_for(RequestLimits::FIXED)
     }
 
-    #[doc(hidden)]
     pub fn validate_for(&self, limits: RequestLimits) -> Result<(), ValidationError> {
         if let Some(stamp) = &self.session {
             stamp.validate()?;
@@ -154,7 +153,6 @@ impl Query {
         self.validate_for(RequestLimits::FIXED)
     }
 
-    #[doc(hidden)]
     pub fn validate_for(&self, limits: RequestLimits) -> Result<(), ValidationError> {
         match self {
             Query::Get { key } => non_empty(key)?,

@@ -84,10 +84,10 @@ impl Store {
         lease: &Lease,
     ) {
         let keys: Cow<Tree<InlineKey>> = match self.is_finished() {
-            true => Cow::Borrowed(lease.keys.tree()),
+            true => Cow::Borrowed(&lease.keys),
             false => {
                 let is_attached = |it: &&InlineKey| self.is_attached(it.as_bytes(), id);
-                Cow::Owned(lease.keys.tree().iter().filter(is_attached).cloned().collect())
+                Cow::Owned(lease.keys.iter().filter(is_attached).cloned().collect())
             }
         };
         if self.deletes_at_once(keys.len()) {
@@ -169,7 +169,7 @@ impl Store {
             let lease = item.lease();
             // The key may be attached to the same lease again.
             if lease.0 != 0 && keys.get(item.key()).is_none_or(|now| now.lease() != lease) {
-                leases.reattach(item.key(), lease, LeaseId(0));
+                leases.move_key(item.key(), lease, LeaseId(0));
             }
             let deletion = KeyVersion::tombstone(item.key(), batch.revision);
             history.finish_deletion(item, deletion.clone());

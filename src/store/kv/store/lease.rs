@@ -12,11 +12,11 @@
 
 use std::ops::Bound;
 
-use bytes::Bytes;
 use imbl::OrdMap;
 
-use super::LeaseKeys;
+use super::inline_key::InlineKey;
 use super::revocation::KEYS_PER_STEP;
+use super::tree::Tree;
 use crate::hash::{self, Digest};
 use crate::{LeaseCheckpoint, LeaseStatus, Refusal};
 use kvraft_types::LeaseId;
@@ -37,7 +37,7 @@ pub struct Lease {
     pub granted: u64,
     /// Seconds left at the last checkpoint; zero means the whole time.
     pub remaining: u64,
-    pub keys: LeaseKeys,
+    pub(super) keys: Tree<InlineKey>,
 }
 
 impl Lease {
@@ -49,7 +49,7 @@ impl Lease {
 
     /// True if the lease has too many keys to revoke it in one step.
     pub(super) fn is_large(&self) -> bool {
-        self.keys.tree().len() > KEYS_PER_STEP
+        self.keys.len() > KEYS_PER_STEP
     }
 
     fn hash(&self, id: LeaseId) -> u128 {
@@ -105,12 +105,7 @@ impl Leases {
     }
 
     /// Moves a key from one lease to another; zero means none.
-    pub fn move_key(&mut self, key: &Bytes, from: LeaseId, to: LeaseId) {
-        self.reattach(key, from, to);
-    }
-
-    /// Same as [`Leases::move_key`], for a borrowed key.
-    pub(super) fn reattach(&mut self, key: &[u8], from: LeaseId, to: LeaseId) {
+    pub(super) fn move_key(&mut self, key: &[u8], from: LeaseId, to: LeaseId) {
         if from == to {
             return;
         }
@@ -121,7 +116,7 @@ impl Leases {
         }
         if let Some(lease) = self.by_id.get_mut(&to) {
             self.large -= usize::from(lease.is_large());
-            lease.keys.attach(key);
+            lease.keys.insert(InlineKey::from(key));
             self.large += usize::from(lease.is_large());
         }
     }

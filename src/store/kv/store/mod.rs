@@ -19,7 +19,6 @@ mod inline_key;
 mod key_index;
 mod key_version;
 mod lease;
-mod lease_keys;
 mod logged_change;
 mod old_versions;
 mod query;
@@ -41,7 +40,6 @@ use key_index::LiveKey;
 pub use key_index::{KeyIndex, SetResult};
 pub use key_version::KeyVersion;
 pub use lease::{Lease, Leases};
-pub use lease_keys::LeaseKeys;
 pub use logged_change::{LoggedChange, Position};
 pub use range::{Items, RangeResult};
 pub use restore::StoredChange;
@@ -326,7 +324,7 @@ impl Store {
             self.bytes -= before.bytes();
         }
         let attached = before.map_or(LeaseId(0), KeyVersion::lease);
-        self.leases.reattach(key, attached, lease);
+        self.leases.move_key(key, attached, lease);
     }
 }
 

@@ -54,7 +54,7 @@ impl Store {
         let rest = (Bound::Excluded(&after[..]), Bound::Unbounded);
         let is_attached =
             |key: &&InlineKey| self.is_finished() || self.is_attached(key.as_bytes(), id);
-        for key in lease.keys.tree().range(rest).take_while(|_| with_keys).filter(is_attached) {
+        for key in lease.keys.range(rest).take_while(|_| with_keys).filter(is_attached) {
             let key = key.as_bytes();
             payload += key.len() + ITEM_OVERHEAD_BYTES;
             more = payload > MAX_ANSWER_PAYLOAD_BYTES && !status.keys.is_empty();
@@ -64,10 +64,8 @@ impl Store {
             status.keys.push(Bytes::copy_from_slice(key));
         }
         let count = match self.is_finished() {
-            true => lease.keys.tree().len(),
-            false => {
-                lease.keys.tree().iter().take_while(|_| keep_going()).filter(is_attached).count()
-            }
+            true => lease.keys.len(),
+            false => lease.keys.iter().take_while(|_| keep_going()).filter(is_attached).count(),
         };
         let (count, leases) = (count as u64, vec![status]);
         Ok(Answer { count, more, leases, ..Answer::default() })
@@ -75,8 +73,7 @@ impl Store {
 
     /// Returns the first key from `start` on that is attached to the lease.
     pub(crate) fn first_leased_key(&self, id: LeaseId, start: &[u8]) -> Option<&[u8]> {
-        let keys =
-            self.leases.get(id)?.keys.tree().range((Bound::Included(start), Bound::Unbounded));
+        let keys = self.leases.get(id)?.keys.range((Bound::Included(start), Bound::Unbounded));
         keys.map(|key| key.as_bytes()).find(|key| self.is_finished() || self.is_attached(key, id))
     }
 

@@ -59,7 +59,7 @@ impl Store {
         }
         self.digest.add(item.hash());
         self.bytes += item.bytes();
-        self.leases.reattach(item.key(), LeaseId(0), item.lease());
+        self.leases.move_key(item.key(), LeaseId(0), item.lease());
         self.keys.restore(item);
         Ok(())
     }

@@ -38,7 +38,7 @@ impl Store {
     pub(super) fn revoke(&mut self, id: LeaseId) -> Result<u64, Refusal> {
         let lease = self.leases.remove(id)?;
         if matches!(self.staging, Staging::Armed) {
-            let left = lease.keys.tree().clone();
+            let left = lease.keys.clone();
             let count = left.len() as u64;
             self.revision.0 += 1;
             self.staging = Staging::Cutting { left, taken: Tree::default() };
