@@ -40,7 +40,6 @@
 //!
 //! * Damage in a header, or in the opening group of the oldest segment.
 //! * Damage in the last group but one, if the mark of the last group is damaged too.
-//! * Damage before a group of version 1, whose mark has no summary.
 
 use super::api::DamagedEntry;
 use super::error::LogError;
@@ -108,11 +107,9 @@ impl DamageReport {
         source: RecordSource<'_>,
         offset: u64,
         metadata: &mut LogMetadata,
-        summary: Option<Summary>,
+        summary: Summary,
     ) -> Result<(), LogError> {
         if let Some(region) = self.pending.take() {
-            let refuse = |what: &str| region.refuse(metadata, what);
-            let Some(summary) = summary else { return Err(refuse("the lost records are unknown")) };
             reconcile(metadata, &region, summary)?;
             // The region may have contained an intact hard state before the lost one.
             let stale = metadata.summary().hard_state;
@@ -122,7 +119,7 @@ impl DamageReport {
             }
             return Ok(());
         }
-        let Some(mut recorded) = summary else { return Ok(()) };
+        let mut recorded = summary;
         let known = metadata.summary();
         if self.hard_state.as_ref().is_some_and(|lost| lost.stale == known.hard_state) {
             recorded.hard_state = known.hard_state;

@@ -112,7 +112,6 @@ pub trait Disk {
 
     /// Overwrites the marker that says how far the log went, without a sync or a completion. A
     /// disk may skip that, and must do so if its syncs make nothing durable.
-    #[doc(hidden)]
     fn record_end(&mut self, _marker: Bytes) {}
 }
 

@@ -52,12 +52,12 @@ pub enum LogError {
         expected_node: NodeId,
     },
 
-    /// The file was written by a newer version of kvraft.
+    /// The file was written by another version of kvraft.
     #[error(
-        "{file} has format version {found}, but this program supports versions up to {supported}: \
-         use the newer program"
+        "{file} has format version {found}, but this program reads only version {supported}: \
+         use the program that wrote it"
     )]
-    NewerFormat { file: String, found: u32, supported: u32 },
+    UnknownFormat { file: String, found: u32, supported: u32 },
 
     /// The file has the suffix of a segment or snapshot, but is not part of the log.
     #[error("{file} is not part of this log: {what}; move it away")]

@@ -315,13 +315,5 @@ pub use fault_injector::DiskFaultInjector;
 pub use read_only::ReadOnlyDisk;
 pub use reclaimer::open_shared;
 
-#[doc(hidden)]
-impl FileDisk {
-    #[deprecated(note = "renamed to `fault_injector`")]
-    pub fn ailment(&self) -> DiskFaultInjector {
-        self.fault_injector()
-    }
-}
-
 #[cfg(test)]
 mod tests;

@@ -40,11 +40,8 @@
 //!
 //! # Versions
 //!
-//! Version 1 has no snapshot mark that discards the log. Its segments open with the newest
-//! configuration only, and its durable marks end after the length of the group. A program of
-//! version 1 would mistake an unknown record for the end of the log, and cut it there. So a newer
-//! program writes only a seal into a segment of version 1. It first opens a segment of version 2,
-//! at which the older program stops with a clear error.
+//! A segment of another version is refused, and never truncated or repaired: a program would mistake
+//! an unknown record for the end of the log, and cut it there.
 //!
 //! # Groups
 //!
@@ -150,7 +147,7 @@ pub use segment_header::{
     HeaderError, SegmentHeader, parse_segment_name, segment_name, two_numbers,
 };
 
-/// Newest supported format version, and the one that is written.
+/// Format version of a segment.
 pub const VERSION: u32 = 2;
 /// Length of a segment's header in bytes.
 pub const HEADER_LEN: usize = 64;
@@ -158,10 +155,6 @@ pub const HEADER_LEN: usize = 64;
 pub const RECORD_HEADER_LEN: usize = 32;
 /// Length of a durable mark in bytes.
 pub const MARK_LEN: u64 = RECORD_HEADER_LEN as u64 + 56;
-/// Length of the payload of a durable mark of version 1, in bytes.
-const OLD_MARK_PAYLOAD: usize = 16;
-/// Length of a durable mark of version 1, in bytes.
-pub const OLD_MARK_LEN: u64 = (RECORD_HEADER_LEN + OLD_MARK_PAYLOAD) as u64;
 /// End of the previous segment in a header if nothing before this segment counts.
 pub const VOID_BEFORE: u64 = u64::MAX;
 /// Temporary name of a healed log.
@@ -330,31 +323,21 @@ pub struct GroupEncoder<'a> {
     base: u64,
     /// Position in the buffer at which the group begins.
     start: usize,
-    /// None in a segment of version 1.
-    summary: Option<Summary>,
+    summary: Summary,
 }
 
 impl<'a> GroupEncoder<'a> {
     /// Begins a group at the end of `buffer`, whose first byte lies at `base` in the segment.
-    /// `summary` describes the log before the group; a segment of version 1 has no room for it.
+    /// `summary` describes the log before the group.
     pub fn begin(
         buffer: &'a mut BytesMut,
         salt: Salt,
         base: u64,
-        summary: Option<Summary>,
+        summary: Summary,
     ) -> GroupEncoder<'a> {
         let start = buffer.len();
-        let group = GroupEncoder { buffer, salt, base, start, summary };
-        let length = group.mark_len();
-        group.buffer.resize(start + length, 0);
-        group
-    }
-
-    fn mark_len(&self) -> usize {
-        match self.summary {
-            Some(_) => MARK_LEN as usize,
-            None => RECORD_HEADER_LEN + OLD_MARK_PAYLOAD,
-        }
+        buffer.resize(start + MARK_LEN as usize, 0);
+        GroupEncoder { buffer, salt, base, start, summary }
     }
 
     /// Returns the offset in the segment of the next record.
@@ -382,7 +365,7 @@ impl<'a> GroupEncoder<'a> {
     pub fn finish(mut self) {
         let offset = self.base + self.start as u64;
         let length = (self.buffer.len() - self.start) as u64;
-        let (start, end) = (self.start, self.start + self.mark_len());
+        let (start, end) = (self.start, self.start + MARK_LEN as usize);
         let mut mark = &mut self.buffer[start..end];
         mark.put_u32_le((end - start - RECORD_HEADER_LEN) as u32);
         mark.put_u32_le(0);
@@ -390,14 +373,13 @@ impl<'a> GroupEncoder<'a> {
         mark.put_bytes(0, 2 + 4 + 8 + 8);
         mark.put_u64_le(offset);
         mark.put_u64_le(length);
-        if let Some(summary) = self.summary {
-            mark.put_u64_le(summary.last_index.0);
-            mark.put_u64_le(summary.last_term.0);
-            mark.put_u64_le(summary.truncated_from.0);
-            mark.put_u64_le(summary.snapshot.0);
-            mark.put_u32_le(summary.truncations);
-            mark.put_u32_le(summary.hard_state);
-        }
+        let summary = self.summary;
+        mark.put_u64_le(summary.last_index.0);
+        mark.put_u64_le(summary.last_term.0);
+        mark.put_u64_le(summary.truncated_from.0);
+        mark.put_u64_le(summary.snapshot.0);
+        mark.put_u32_le(summary.truncations);
+        mark.put_u32_le(summary.hard_state);
         self.seal(start, end);
     }
 
@@ -414,24 +396,23 @@ pub struct Mark {
     pub durable: u64,
     /// Length of the group in bytes.
     pub length: u64,
-    /// None in a segment of version 1.
-    pub summary: Option<Summary>,
+    /// Describes the log before the group.
+    pub summary: Summary,
 }
 
 /// Decodes the payload of a durable mark.
 pub fn decode_mark(payload: &[u8]) -> Option<Mark> {
+    if payload.len() != MARK_LEN as usize - RECORD_HEADER_LEN {
+        return None;
+    }
     let at = |at| u64_at(payload, at);
-    let summary = match payload.len() {
-        OLD_MARK_PAYLOAD => None,
-        56 => Some(Summary {
-            last_index: LogIndex(at(16)),
-            last_term: Term(at(24)),
-            truncated_from: LogIndex(at(32)),
-            snapshot: LogIndex(at(40)),
-            truncations: u32_at(payload, 48),
-            hard_state: u32_at(payload, 52),
-        }),
-        _ => return None,
+    let summary = Summary {
+        last_index: LogIndex(at(16)),
+        last_term: Term(at(24)),
+        truncated_from: LogIndex(at(32)),
+        snapshot: LogIndex(at(40)),
+        truncations: u32_at(payload, 48),
+        hard_state: u32_at(payload, 52),
     };
     Some(Mark { durable: at(0), length: at(8), summary })
 }

@@ -141,7 +141,7 @@ fn walk<D: Disk>(
     let mut segment = InspectedSegment {
         file: file.to_owned(),
         sequence: header.sequence,
-        version: header.version,
+        version: super::format::VERSION,
         first_index: header.first_index,
         length,
         end: HEADER_LEN as u64,

@@ -277,7 +277,6 @@ impl<D: Disk> SegmentLog<D> {
     }
 
     /// Returns the numbers of segments begun and deleted since the start.
-    #[doc(hidden)]
     pub fn segment_turnover(&self) -> (u64, u64) {
         (self.writer.segment_changes, self.segment_deletions)
     }
@@ -296,7 +295,6 @@ impl<D: Disk> SegmentLog<D> {
     }
 
     /// Makes [room](Self::room) for a write of `bytes`, even if it is larger than a segment.
-    #[doc(hidden)]
     pub fn expect(&mut self, bytes: u64) {
         self.writer.expected = Some(bytes);
     }

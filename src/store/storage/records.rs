@@ -129,7 +129,7 @@ pub fn encode_opening(header: &SegmentHeader, metadata: &LogMetadata) -> BytesMu
     let mut buffer = BytesMut::with_capacity(opening_len(metadata) as usize);
     buffer.extend_from_slice(&header.encode());
     let salt = Salt::new(header.identity, header.sequence);
-    let mut group = GroupEncoder::begin(&mut buffer, salt, 0, Some(metadata.summary()));
+    let mut group = GroupEncoder::begin(&mut buffer, salt, 0, metadata.summary());
     encode_opening_records(&mut group, metadata);
     group.finish();
     buffer
@@ -148,11 +148,7 @@ pub fn encode_opening_records(group: &mut GroupEncoder<'_>, metadata: &LogMetada
 }
 
 /// Encodes the group that seals a segment: it states that another segment follows.
-pub(super) fn encode_seal(
-    identity: Identity,
-    segment: &ActiveSegment,
-    summary: Option<Summary>,
-) -> Bytes {
+pub(super) fn encode_seal(identity: Identity, segment: &ActiveSegment, summary: Summary) -> Bytes {
     let mut buffer = BytesMut::with_capacity(SEAL_LEN as usize);
     let salt = Salt::new(identity, segment.sequence);
     let mut group = GroupEncoder::begin(&mut buffer, salt, segment.offset, summary);

@@ -17,7 +17,7 @@ use super::disk::{Disk, Operation};
 use super::error::LogError;
 use super::format::{
     EntryKind, GroupEncoder, HEADER_LEN, Identity, MARK_LEN, Mark, NEXT_FILE, RESERVE, RecordKind,
-    Salt, SegmentHeader, VERSION, parse_segment_name, segment_name,
+    Salt, SegmentHeader, parse_segment_name, segment_name,
 };
 use super::metadata::LogMetadata;
 use super::records::encode_opening_records;
@@ -66,12 +66,11 @@ pub fn create<D: Disk>(
     }
 
     let (sequence, first_index) = (1, LogIndex(1));
-    let header =
-        SegmentHeader { version: VERSION, identity, sequence, first_index, previous_end: 0 };
+    let header = SegmentHeader { identity, sequence, first_index, previous_end: 0 };
     let empty = LogMetadata::empty(first_index, 1);
     let mut buffer = BytesMut::from(&header.encode()[..]);
     let mut group =
-        GroupEncoder::begin(&mut buffer, Salt::new(identity, sequence), 0, Some(empty.summary()));
+        GroupEncoder::begin(&mut buffer, Salt::new(identity, sequence), 0, empty.summary());
     encode_opening_records(&mut group, &empty);
     if let Some((configuration, commands)) = initial {
         // Part of the opening group, which is durable before the file has its name. So a log
@@ -174,7 +173,6 @@ pub fn open<D: Disk>(
     let current = ActiveSegment {
         sequence: last.header.sequence,
         name: last.file.clone(),
-        version: last.header.version,
         offset: end.offset,
         durable_to: end.offset,
         capacity,
@@ -445,11 +443,7 @@ impl<D: Disk> SegmentRecovery<'_, D> {
                 }
             }
         }
-        let version = self.segment.header.version;
-        let wanted: &[RecordKind] = match version {
-            1 => &[RecordKind::HardState, RecordKind::SnapshotMark, RecordKind::Configuration],
-            _ => &[RecordKind::HardState, RecordKind::SnapshotMark],
-        };
+        let wanted = &[RecordKind::HardState, RecordKind::SnapshotMark];
         let others = seen.get(wanted.len()..).unwrap_or_default();
         if !seen.starts_with(wanted) || others.iter().any(|k| *k != RecordKind::Configuration) {
             return Err(self.corrupt(HEADER_LEN as u64, "its opening group is invalid"));
@@ -464,7 +458,7 @@ impl<D: Disk> SegmentRecovery<'_, D> {
         } else if !self.metadata.damaged.is_empty() {
             // The damaged entries may have included configurations.
             self.metadata.configurations = configurations;
-        } else if version > 1 && self.metadata.configurations != configurations {
+        } else if self.metadata.configurations != configurations {
             let what = "its configurations differ from those at the end of the previous segment";
             return Err(self.corrupt(HEADER_LEN as u64, what));
         }

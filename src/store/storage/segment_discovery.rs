@@ -95,8 +95,8 @@ pub fn read_header<D: Disk>(
     };
     let header = SegmentHeader::decode(&bytes).map_err(|error| match error {
         HeaderError::Damaged(what) => corrupt(what),
-        HeaderError::Newer(found) => {
-            LogError::NewerFormat { file: file.to_owned(), found, supported: format::VERSION }
+        HeaderError::UnknownVersion(found) => {
+            LogError::UnknownFormat { file: file.to_owned(), found, supported: format::VERSION }
         }
     })?;
     if header.identity != identity {

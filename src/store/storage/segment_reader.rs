@@ -7,8 +7,8 @@ use kvraft_types::{LogIndex, Term};
 use super::disk::{Disk, Operation, Outcome};
 use super::error::LogError;
 use super::format::{
-    EntryKind, Identity, MARK_LEN, Mark, OLD_MARK_LEN, RECORD_HEADER_LEN, RecordHeader, RecordKind,
-    Salt, decode_mark,
+    EntryKind, Identity, MARK_LEN, Mark, RECORD_HEADER_LEN, RecordHeader, RecordKind, Salt,
+    decode_mark,
 };
 
 /// Number of bytes read at a time.
@@ -178,7 +178,7 @@ impl<'a, D: Disk> SegmentReader<'a, D> {
             return error(offset, "a group extends beyond its segment");
         }
         let mut records = Vec::new();
-        let mut at = offset + mark_record_len(&mark);
+        let mut at = offset + MARK_LEN;
         while at < end {
             let (header, payload) = match self.record(at, end)? {
                 Ok(record) => record,
@@ -241,14 +241,6 @@ impl<'a, D: Disk> SegmentReader<'a, D> {
         }
         let record = self.record(position, self.length)?;
         Ok(record.ok().map(|(header, _)| header.group).filter(|group| *group > start))
-    }
-}
-
-/// Returns the length of the record of a mark.
-fn mark_record_len(mark: &Mark) -> u64 {
-    match mark.summary {
-        Some(_) => MARK_LEN,
-        None => OLD_MARK_LEN,
     }
 }
 

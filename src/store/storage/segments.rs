@@ -15,8 +15,6 @@ pub struct SegmentFile {
 pub struct ActiveSegment {
     pub sequence: u64,
     pub name: String,
-    /// Format version. Only a seal is written into a segment of an older version.
-    pub version: u32,
     /// Offset of the next group.
     pub offset: u64,
     /// Offset up to which the groups are synced.

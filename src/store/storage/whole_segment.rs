@@ -5,8 +5,7 @@ use bytes::{Bytes, BytesMut};
 use super::disk::{Disk, DiskErrorKind, Operation};
 use super::error::LogError;
 use super::format::{
-    GroupEncoder, HEALED_FILE, Identity, MARK_LEN, Salt, SegmentHeader, VERSION, VOID_BEFORE,
-    segment_name,
+    GroupEncoder, HEALED_FILE, Identity, MARK_LEN, Salt, SegmentHeader, VOID_BEFORE, segment_name,
 };
 use super::metadata::LogMetadata;
 use super::records::{PendingWrite, encode, encode_opening};
@@ -38,8 +37,7 @@ impl WholeSegment {
         metadata.hard_state = hard_state;
         metadata.snapshot = snapshot;
         let previous_end = VOID_BEFORE;
-        let header =
-            SegmentHeader { version: VERSION, identity, sequence, first_index, previous_end };
+        let header = SegmentHeader { identity, sequence, first_index, previous_end };
         let opening = encode_opening(&header, &metadata);
         let mut segment = WholeSegment { header, metadata, offset: 0 };
         segment.write(disk, opening, false)?;
@@ -91,7 +89,7 @@ impl WholeSegment {
         let WholeSegment { header, metadata, offset } = self;
         let mut buffer = BytesMut::new();
         let salt = Salt::new(header.identity, header.sequence);
-        let mut group = GroupEncoder::begin(&mut buffer, salt, *offset, Some(metadata.summary()));
+        let mut group = GroupEncoder::begin(&mut buffer, salt, *offset, metadata.summary());
         for entry in entries {
             let last_term = metadata.term_at(metadata.last_index);
             let goes_back = last_term.is_some_and(|term| entry.term < term);

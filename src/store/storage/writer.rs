@@ -35,8 +35,7 @@ use super::contents::LogContents;
 use super::disk::{Completion, Disk, DiskErrorKind, Operation};
 use super::error::LogError;
 use super::format::{
-    GroupEncoder, MARK_LEN, NEXT_FILE, RESERVE, SEAL_LEN, Salt, SegmentHeader, VERSION,
-    segment_name,
+    GroupEncoder, MARK_LEN, NEXT_FILE, RESERVE, SEAL_LEN, Salt, SegmentHeader, segment_name,
 };
 use super::io_chain::{IoChain, LogIo, Purpose, RETRY_AFTER};
 use super::records::{PendingWrite, encode, encode_opening, encode_seal, opening_len};
@@ -234,7 +233,6 @@ impl LogWriter {
         }
         let needed = match self.queue.front() {
             Some(first) => first.bytes,
-            None if self.contents.current.version < VERSION => 0,
             None => {
                 if self.idle_at.is_some_and(|at| at <= io.now) {
                     self.start_idle_mark(io);
@@ -254,8 +252,7 @@ impl LogWriter {
     }
 
     fn fits_here(&self, bytes: u64) -> bool {
-        let fits = self.contents.current.offset + bytes + RESERVE <= self.contents.current.capacity;
-        fits && self.contents.current.version == VERSION
+        self.contents.current.offset + bytes + RESERVE <= self.contents.current.capacity
     }
 
     /// Returns the size that the next segment must have for a first write of `bytes`.
@@ -271,10 +268,10 @@ impl LogWriter {
         }
         let first = self.queue.front().map(|first| first.bytes);
         let waiting = first.max(self.expected.take()).filter(|bytes| !self.fits_here(*bytes));
-        let ActiveSegment { capacity, offset, version, .. } = self.contents.current;
+        let ActiveSegment { capacity, offset, .. } = self.contents.current;
         let left = capacity.saturating_sub(offset + self.queue_bytes);
         let ahead = self.largest_write * LARGE_WRITES_AHEAD;
-        let runs_out = left <= ahead.max(capacity / 2) || version < VERSION;
+        let runs_out = left <= ahead.max(capacity / 2);
         let usual = self.options.segment_bytes;
         let needed = self.next_size(waiting.unwrap_or(0));
         let wanted = needed.max(usual).max(self.next_size(ahead).min(2 * usual));
@@ -303,7 +300,7 @@ impl LogWriter {
         let mut buffer = std::mem::take(&mut self.buffer);
         buffer.reserve(self.queue_bytes.min(budget) as usize);
         let salt = Salt::new(self.contents.identity, sequence);
-        let summary = Some(self.contents.metadata.summary());
+        let summary = self.contents.metadata.summary();
         let mut group =
             GroupEncoder::begin(&mut buffer, salt, self.contents.current.offset, summary);
         let mut seq = WriteId(0);
@@ -342,7 +339,7 @@ impl LogWriter {
         }
         let mut buffer = std::mem::take(&mut self.buffer);
         let salt = Salt::new(self.contents.identity, self.contents.current.sequence);
-        let summary = Some(self.contents.metadata.summary());
+        let summary = self.contents.metadata.summary();
         GroupEncoder::begin(&mut buffer, salt, self.contents.current.offset, summary).finish();
         self.write_group(io, buffer.freeze(), Purpose::IdleMark);
     }
@@ -385,10 +382,9 @@ impl LogWriter {
     fn change_segment(&mut self, io: &mut LogIo<impl Disk>) {
         let Some(size) = self.next.take() else { return };
         let old = &self.contents.current;
-        let summary = (old.version > 1).then(|| self.contents.metadata.summary());
+        let summary = self.contents.metadata.summary();
         let sequence = old.sequence + 1;
         let header = SegmentHeader {
-            version: VERSION,
             identity: self.contents.identity,
             sequence,
             first_index: self.contents.metadata.last_index.next(),
@@ -400,7 +396,6 @@ impl LogWriter {
         let segment = ActiveSegment {
             sequence,
             name: name.clone(),
-            version: VERSION,
             offset: opening.len() as u64,
             durable_to: opening.len() as u64,
             capacity: size,

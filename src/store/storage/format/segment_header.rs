@@ -11,8 +11,6 @@ const SUFFIX: &str = ".seg";
 /// Header of a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SegmentHeader {
-    /// Format version of the segment.
-    pub version: u32,
     pub identity: Identity,
     pub sequence: u64,
     /// Index of the next entry at the time the segment was opened.
@@ -26,7 +24,7 @@ pub struct SegmentHeader {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum HeaderError {
     Damaged(&'static str),
-    Newer(u32),
+    UnknownVersion(u32),
 }
 
 impl SegmentHeader {
@@ -36,7 +34,7 @@ impl SegmentHeader {
         let mut bytes = [0; HEADER_LEN];
         let mut out = &mut bytes[..];
         out.put_slice(&MAGIC);
-        out.put_u32_le(self.version);
+        out.put_u32_le(VERSION);
         out.put_u32_le(HEADER_LEN as u32);
         out.put_u64_le(self.identity.cluster.0);
         out.put_u64_le(self.identity.node.0);
@@ -64,13 +62,10 @@ impl SegmentHeader {
             return Err(HeaderError::Damaged("the header's checksum is wrong"));
         }
         let version = u32_at(bytes, 8);
-        match version {
-            1..=VERSION => {}
-            newer if newer > VERSION => return Err(HeaderError::Newer(newer)),
-            _ => return Err(HeaderError::Damaged("the format version does not exist")),
+        if version != VERSION {
+            return Err(HeaderError::UnknownVersion(version));
         }
         Ok(SegmentHeader {
-            version,
             identity: Identity {
                 cluster: ClusterId(u64_at(bytes, 16)),
                 node: NodeId(u64_at(bytes, 24)),

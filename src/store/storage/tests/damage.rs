@@ -217,16 +217,21 @@ fn a_log_of_another_node_or_cluster_is_refused() {
 }
 
 #[test]
-fn a_newer_format_is_distinguished_from_damage() {
-    let disk = filled(1);
-    let (name, bytes, _) = &segments(&disk)[0];
-    let mut header = bytes[..HEADER_LEN].to_vec();
-    header[8] = 3;
-    let crc = crc32c::crc32c(&header[..HEADER_LEN - 4]);
-    header[HEADER_LEN - 4..].copy_from_slice(&crc.to_le_bytes());
-    assert!(disk.overwrite(name, 0, &header));
-    let error = open(&disk).map(|_| ()).unwrap_err();
-    assert_eq!(error, LogError::NewerFormat { file: name.clone(), found: 3, supported: 2 });
+fn a_segment_of_another_version_is_refused_and_left_as_it_is() {
+    for (found, position) in [(1, 0), (1, 1), (3, 0), (3, 1)] {
+        let disk = filled(100);
+        let segments = segments(&disk);
+        let (name, bytes, _) = &segments[position * (segments.len() - 1)];
+        let mut header = bytes[..HEADER_LEN].to_vec();
+        header[8] = found as u8;
+        let crc = crc32c::crc32c(&header[..HEADER_LEN - 4]);
+        header[HEADER_LEN - 4..].copy_from_slice(&crc.to_le_bytes());
+        assert!(disk.overwrite(name, 0, &header));
+        let before = disk.files();
+        let error = open(&disk).map(|_| ()).unwrap_err();
+        assert_eq!(error, LogError::UnknownFormat { file: name.clone(), found, supported: 2 });
+        assert_eq!(disk.files(), before);
+    }
 }
 
 #[test]
@@ -273,7 +278,8 @@ fn with_group(kind: RecordKind, term: u64, index: u64, payload: &[u8]) -> LogErr
     drop(log);
     let (name, _, end) = &segments(&disk)[0];
     let mut buffer = BytesMut::new();
-    let mut group = GroupEncoder::begin(&mut buffer, Salt::new(IDENTITY, 1), *end, None);
+    let mut group =
+        GroupEncoder::begin(&mut buffer, Salt::new(IDENTITY, 1), *end, Summary::default());
     group.record(kind, Term(term), LogIndex(index), payload);
     group.finish();
     assert!(disk.overwrite(name, *end, &buffer));

@@ -6,6 +6,8 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::format::*;
+use crate::snapshot_format::SnapshotEncoder;
+use kvraft_consensus::SnapshotMetadata;
 
 fn hex(bytes: &[u8]) -> String {
     let lines: Vec<String> = bytes.chunks(16).map(hex::encode).collect();
@@ -15,17 +17,16 @@ fn hex(bytes: &[u8]) -> String {
 #[test]
 fn a_golden_header() {
     let header = SegmentHeader {
-        version: 1,
         identity: Identity { cluster: ClusterId(0x1122_3344_5566_7788), node: NodeId(3) },
         sequence: 7,
         first_index: LogIndex(1000),
         previous_end: 0x3ff_ffc0,
     };
     let golden = "\
-4b56524146544c470100000040000000
+4b56524146544c470200000040000000
 88776655443322110300000000000000
 0700000000000000e803000000000000
-c0ffff030000000000000000129c1ccf";
+c0ffff0300000000000000001df74326";
     assert_eq!(hex(&header.encode()), golden);
     assert_eq!(SegmentHeader::decode(&header.encode()), Ok(header));
 }
@@ -34,20 +35,23 @@ c0ffff030000000000000000129c1ccf";
 fn a_golden_group() {
     let mut buffer = BytesMut::new();
     let salt = Salt::new(IDENTITY, 2);
-    let mut group = GroupEncoder::begin(&mut buffer, salt, 512, None);
+    let mut group = GroupEncoder::begin(&mut buffer, salt, 512, Summary::default());
     let kind = RecordKind::Entry(EntryKind::Command);
     group.record(kind, Term(5), LogIndex(42), b"hello, disk");
     group.record(RecordKind::Truncation, Term(0), LogIndex(40), &[]);
     group.finish();
     let golden = "\
-10000000137e817c0500000000000000
+38000000bd1fa76c0500000000000000
 00000000000000000000000000000000
-00020000000000008000000000000000
-0b000000c7ad9b470101000006000000
-05000000000000002a00000000000000
-68656c6c6f2c206469736b0000000000
-00000000cd8c091a030000000c000000
-00000000000000002800000000000000";
+0002000000000000a800000000000000
+00000000000000000000000000000000
+00000000000000000000000000000000
+00000000000000000b000000b24fd259
+010100000b0000000500000000000000
+2a0000000000000068656c6c6f2c2064
+69736b000000000000000000cc972392
+03000000110000000000000000000000
+2800000000000000";
     assert_eq!(hex(&buffer), golden);
 }
 
@@ -62,7 +66,7 @@ fn a_golden_mark() {
         snapshot: LogIndex(30),
         hard_state: 0xabcd_ef01,
     };
-    GroupEncoder::begin(&mut buffer, Salt::new(IDENTITY, 2), 512, Some(summary)).finish();
+    GroupEncoder::begin(&mut buffer, Salt::new(IDENTITY, 2), 512, summary).finish();
     let golden = "\
 38000000d80f6ff90500000000000000
 00000000000000000000000000000000
@@ -72,13 +76,12 @@ fn a_golden_mark() {
 0200000001efcdab";
     assert_eq!(hex(&buffer), golden);
     let mark = decode_mark(&buffer[RECORD_HEADER_LEN..]);
-    assert_eq!(mark, Some(Mark { durable: 512, length: MARK_LEN, summary: Some(summary) }));
+    assert_eq!(mark, Some(Mark { durable: 512, length: MARK_LEN, summary }));
 }
 
 #[test]
 fn a_header_that_is_damaged_anywhere_is_refused() {
     let header = SegmentHeader {
-        version: VERSION,
         identity: IDENTITY,
         sequence: 1,
         first_index: LogIndex(1),
@@ -125,7 +128,7 @@ proptest! {
     ) {
         let mut buffer = BytesMut::new();
         let salt = Salt::new(IDENTITY, sequence);
-        let mut group = GroupEncoder::begin(&mut buffer, salt, base, Some(Summary::default()));
+        let mut group = GroupEncoder::begin(&mut buffer, salt, base, Summary::default());
         let kind = RecordKind::Entry(EntryKind::Command);
         group.record(kind, Term(term), LogIndex(index), &payload);
         group.finish();
@@ -171,4 +174,29 @@ fn only_small_groups_get_zeros_written_ahead() {
     };
     assert_eq!(steps(32 << 10) % 100, 0, "every group takes the same steps");
     assert!(steps(8 << 10) > steps(32 << 10));
+}
+
+#[test]
+fn a_golden_snapshot() {
+    let mark = SnapshotMetadata {
+        index: LogIndex(42),
+        term: Term(5),
+        configuration: Configuration::default(),
+    };
+    let (mut encoder, header) = SnapshotEncoder::begin(ClusterId(0xc1), &mark);
+    let bytes = [header, encoder.part(b"hello, state"), encoder.end()].concat();
+    assert_eq!(bytes.len() as u64, encoder.offset());
+    let lines: Vec<String> = bytes.chunks(16).map(hex::encode).collect();
+    let golden = "\
+4b5652414654534e0100000068000000
+c1000000000000002a00000000000000
+05000000000000003800000000000000
+0600000000000000000004000d000000
+05000000090000000500000005000000
+05000000010000000700000000000000
+01000100e599282f0c00000042d3cdc9
+68656c6c6f2c207374617465ffffffff
+2c32eeb601000000000000000c000000
+00000000a4fc8de1";
+    assert_eq!(lines.join("\n"), golden);
 }

@@ -21,7 +21,6 @@ mod repair;
 mod rewrite;
 mod snapshot_damage;
 mod snapshots;
-mod versions;
 
 pub(super) const IDENTITY: Identity = Identity { cluster: ClusterId(0xc1), node: NodeId(3) };
 

@@ -10,7 +10,7 @@ use bytes::{Bytes, BytesMut};
 use kvraft_consensus::raft::HardState;
 use kvraft_consensus::{Configuration, Entry, Payload, Persist};
 use kvraft_storage::format::{
-    EntryKind, GroupEncoder, RecordKind, Salt, SegmentHeader, Summary, VERSION, segment_name,
+    EntryKind, GroupEncoder, RecordKind, Salt, SegmentHeader, Summary, segment_name,
 };
 use kvraft_storage::{Disk, Identity, LogOptions, MemoryDisk, Operation, SegmentLog};
 use kvraft_types::{ClusterId, Instant, LogIndex, NodeId, Term, WriteId};
@@ -115,7 +115,6 @@ fn forged_segments(script: &mut Script<'_>) -> MemoryDisk {
     for sequence in 1..=1 + u64::from(script.below(3)) {
         let first_index = LogIndex(script.number(&[1]));
         let header = SegmentHeader {
-            version: if script.flag() { VERSION } else { 1 },
             identity: IDENTITY,
             sequence,
             first_index,
@@ -123,7 +122,7 @@ fn forged_segments(script: &mut Script<'_>) -> MemoryDisk {
         };
         let mut buffer = BytesMut::from(&header.encode()[..]);
         for _ in 0..1 + script.below(3) {
-            let summary = (header.version == VERSION).then(|| summary(script));
+            let summary = summary(script);
             let salt = Salt::new(IDENTITY, sequence);
             let mut group = GroupEncoder::begin(&mut buffer, salt, 0, summary);
             for _ in 0..script.below(8) {
