@@ -194,7 +194,9 @@ async fn measure(global: &Global, command: &Bench) -> CommandResult {
     if workload.mix != Mix::Put {
         let _progress = Progress::spinner(format!("writing {} keys first", command.keys));
         let filled = load_generator::fill(&clients, &workload).await;
-        filled.map_err(|error| Failure::failed(error).next(cleanup_hint(global)))?;
+        filled.map_err(|error| {
+            Failure::failed(error).with_relayed_refusal().next(cleanup_hint(global))
+        })?;
     }
     let report = {
         let time = short_duration(command.warm_up + command.duration);
@@ -213,6 +215,7 @@ async fn measure(global: &Global, command: &Bench) -> CommandResult {
     match (report.operations, report.first_error) {
         (0, Some(error)) => {
             Err(Failure::new(Exit::NoQuorum, format!("no operation succeeded: {error}"))
+                .with_relayed_refusal()
                 .suggest("check the nodes", global.command("cluster status")))
         }
         _ => Ok(0),

@@ -30,6 +30,7 @@ use kvraft_client::ClientError;
 use kvraft_config::{ConfigError, LayoutError};
 use kvraft_control::{ControlError, RefusalKind, Refused, RequestError};
 use kvraft_etcd_client::{Code, Kind, Reason, WatchError};
+use kvraft_kv::auth::AuthError;
 use kvraft_net::tls::TlsError;
 use kvraft_supervisor::engine::Unsupported;
 use kvraft_supervisor::launch::LaunchError;
@@ -60,6 +61,8 @@ pub struct Failure {
     /// True if standard output is closed: the command ends without a message.
     pub quiet: bool,
     pub cause: Cause,
+    /// Refusal of access control, whose remedy depends on the options of the call.
+    pub auth_error: Option<AuthError>,
 }
 
 /// Source of a failure. It decides what the [explanation] adds.
@@ -87,6 +90,7 @@ impl Failure {
             hints: Vec::new(),
             quiet: false,
             cause: Cause::Other,
+            auth_error: None,
         }
     }
 
@@ -109,7 +113,6 @@ impl Failure {
 
     /// Adds a command as a next step, after its purpose.
     #[must_use]
-    #[doc(hidden)]
     pub fn suggest(self, purpose: impl Into<String>, command: Command) -> Failure {
         self.next(Advice::run(purpose, command))
     }
@@ -119,10 +122,16 @@ impl Failure {
         Failure { cause, ..self }
     }
 
+    /// Finds a refusal of access control at the end of the message, for an error that a server has
+    /// sent only as text, as the admin protocol does.
+    #[must_use]
+    pub fn with_relayed_refusal(self) -> Failure {
+        Failure { auth_error: AuthError::decode(&self.message), ..self }
+    }
+
     /// Marks the failure of a call that needs no quorum, so that a refusal gets no diagnosis. Its
     /// remedy would repair the cluster, and the call would still be refused.
     #[must_use]
-    #[doc(hidden)]
     pub fn unrelated_to_quorum(self) -> Failure {
         match self.cause {
             Cause::Supervisor => self.caused_by(Cause::Other),
@@ -164,12 +173,14 @@ impl From<ClientError> for Failure {
     fn from(error: ClientError) -> Failure {
         let exit = match &error {
             ClientError::Invalid(_) => Exit::Usage,
-            ClientError::Refused(_) => Exit::Failed,
             ClientError::NoQuorum(_) | ClientError::NotProposed(_) | ClientError::Unknown(_) => {
                 Exit::NoQuorum
             }
+            _ => Exit::Failed,
         };
-        Failure::new(exit, error.to_string()).caused_by(Cause::Request(error))
+        let failure =
+            Failure { auth_error: error.auth_error(), ..Failure::new(exit, error.to_string()) };
+        failure.caused_by(Cause::Request(error))
     }
 }
 
@@ -192,7 +203,8 @@ impl From<kvraft_etcd_client::Error> for Failure {
         } else {
             None
         };
-        let failure = Failure::new(exit, error.to_string());
+        let failure =
+            Failure { auth_error: error.auth_error(), ..Failure::new(exit, error.to_string()) };
         hint.into_iter().fold(failure, Failure::next).caused_by(Cause::EtcdCall(Box::new(error)))
     }
 }
@@ -205,7 +217,7 @@ impl From<WatchError> for Failure {
             WatchError::Compacted { compacted, .. } => failure
                 .next("read the current state with `get`")
                 .next(format!("or watch the remaining history: retry with --rev {compacted}")),
-            WatchError::Canceled { .. } => failure,
+            _ => failure.with_relayed_refusal(),
         }
     }
 }
@@ -221,7 +233,7 @@ impl From<ControlError> for Failure {
             _ if error.is_silent_supervisor() => Cause::SilentSupervisor,
             _ => Cause::Supervisor,
         };
-        Failure::new(exit, error.to_string()).caused_by(cause)
+        Failure::new(exit, error.to_string()).with_relayed_refusal().caused_by(cause)
     }
 }
 

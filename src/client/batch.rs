@@ -12,6 +12,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tokio::sync::{mpsc, oneshot};
 
+use super::error::Cause;
 use super::wire::{self, CallError, CallResult, Connection, Message};
 use kvraft_net::trace;
 use kvraft_protocol::Request;
@@ -38,10 +39,9 @@ pub(super) struct QueuedCall {
     result: oneshot::Sender<CallResult>,
 }
 
-/// Connection that sends concurrent calls in batches, if its node takes them.
+/// Connection that sends concurrent calls in batches.
 pub(super) struct Batcher {
     pub(super) connection: Connection,
-    pub(super) is_enabled: Cell<bool>,
     in_flight: Cell<usize>,
     /// [`Options::max_in_flight`](crate::Options::max_in_flight) limits its length.
     queue: mpsc::UnboundedSender<QueuedCall>,
@@ -61,10 +61,7 @@ impl Batcher {
     pub(super) fn new(connection: Connection) -> (Batcher, impl Future<Output = ()>) {
         let (queue, queued) = mpsc::unbounded_channel();
         let sender = send_batches(connection.clone(), queued);
-        (
-            Batcher { connection, is_enabled: Cell::new(false), in_flight: Cell::new(0), queue },
-            sender,
-        )
+        (Batcher { connection, in_flight: Cell::new(0), queue }, sender)
     }
 
     /// Sends a message, which the node may process for `limit`.
@@ -72,16 +69,14 @@ impl Batcher {
         let others = self.in_flight.replace(self.in_flight.get() + 1);
         let _in_flight = InFlight(&self.in_flight);
         let is_small = message.payload_bytes() <= MAX_REQUEST_BYTES;
-        let (Message::Request(request, token), true) =
-            (message, others > 0 && is_small && self.is_enabled.get())
-        else {
+        let (Message::Request(request, token), true) = (message, others > 0 && is_small) else {
             return wire::execute(&self.connection, message, limit).await;
         };
         let (result, received) = oneshot::channel();
         let (request, token, trace) = (request.clone(), token.to_vec(), trace::current());
         // A failure drops `result`.
         let _ = self.queue.send(QueuedCall { request, token, limit, trace, result });
-        received.await.unwrap_or_else(|_| Err(CallError::disconnected()))
+        received.await.unwrap_or_else(|_| Err(CallError(Cause::connection_lost())))
     }
 }
 
@@ -137,7 +132,7 @@ async fn exchange(connection: &Connection, calls: Vec<QueuedCall>) {
     let why = tokio::select! {
         biased;
         received = received => match received {
-            Ok(()) => "the node's answer to a batch lacks this call".to_owned(),
+            Ok(()) => "the node's answer to a batch lacks this call".into(),
             Err(CallError(why)) => why,
         },
         () = abandoned => return,

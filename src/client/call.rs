@@ -23,10 +23,10 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use super::error::{ClientError, EndpointState, FailureDetails};
+use super::error::{Cause, ClientError, EndpointState, FailureDetails};
 use super::pool::{Endpoint, EndpointChoice, Pool};
 use super::transfer::{slow_link_time, upload_time};
-use super::wire::{CallError, Denied, Message};
+use super::wire::{CallError, Denied, Message, cause_of};
 use super::{Jitter, Options};
 use kvraft_protocol::{RefusalReason, Response};
 use kvraft_types::NodeId;
@@ -53,7 +53,7 @@ pub(super) struct Reply {
 pub(super) enum AttemptResult {
     Answered(Response),
     /// The connection broke, or the answer was invalid. The request may have arrived.
-    Lost(String),
+    Lost(Cause),
     /// No answer in time.
     TimedOut,
 }
@@ -89,7 +89,7 @@ pub(super) struct Attempts {
     pub(super) ambiguous: bool,
     /// True if the last attempt found no leader, or no node that answers.
     leaderless: bool,
-    pub(super) last_error: String,
+    pub(super) last_error: Cause,
 }
 
 impl Attempts {
@@ -100,7 +100,7 @@ impl Attempts {
             tries: 0,
             ambiguous: false,
             leaderless: true,
-            last_error: "no endpoint answers".to_owned(),
+            last_error: "no endpoint answers".into(),
         }
     }
 
@@ -115,16 +115,17 @@ impl Attempts {
         self.leaderless = false;
         match result {
             AttemptResult::Answered(Response::Refused { why, message }) => {
+                let cause = cause_of(why, message);
                 // Once the outcome of an attempt is unknown, the caller must learn that: a later
                 // refusal applies only to the later attempt.
                 if !self.ambiguous {
-                    self.last_error.clone_from(&message);
+                    self.last_error.clone_from(&cause);
                 }
-                self.decide_after_refusal(why, message, pause)
+                self.decide_after_refusal(why, cause, pause)
             }
             AttemptResult::Answered(Response::Unknown(why)) => {
                 self.ambiguous |= self.is_write;
-                self.last_error = why;
+                self.last_error = why.into();
                 RetryDecision::Retry(pause)
             }
             AttemptResult::Answered(response) => RetryDecision::Done(response),
@@ -135,7 +136,7 @@ impl Attempts {
             }
             AttemptResult::TimedOut => {
                 self.ambiguous |= self.is_write;
-                self.last_error = "the node did not answer in time".to_owned();
+                self.last_error = "the node did not answer in time".into();
                 RetryDecision::Retry(Duration::ZERO)
             }
         }
@@ -144,7 +145,7 @@ impl Attempts {
     fn decide_after_refusal(
         &mut self,
         why: RefusalReason,
-        message: String,
+        cause: Cause,
         pause: Duration,
     ) -> RetryDecision {
         match why {
@@ -161,10 +162,10 @@ impl Attempts {
             }
             RefusalReason::Stopping | RefusalReason::Repairing => RetryDecision::Retry(pause),
             RefusalReason::Invalid if !self.ambiguous => {
-                RetryDecision::Fail(ClientError::Invalid(message))
+                RetryDecision::Fail(ClientError::Invalid(cause.message))
             }
             RefusalReason::NoSpace | RefusalReason::Disagreement if !self.ambiguous => {
-                RetryDecision::Fail(ClientError::Refused(message))
+                RetryDecision::Fail(ClientError::Refused(cause))
             }
             // An earlier attempt may have succeeded where this one failed, so ask for its result.
             RefusalReason::Invalid | RefusalReason::NoSpace | RefusalReason::Disagreement => {
@@ -174,7 +175,7 @@ impl Attempts {
     }
 
     /// Returns the error for a write whose result cannot be determined.
-    pub(super) fn in_doubt(&self, pool: &Pool, why: String) -> ClientError {
+    pub(super) fn in_doubt(&self, pool: &Pool, why: Cause) -> ClientError {
         let waited = self.started_at.elapsed();
         let (is_write, endpoints) = (self.is_write, pool.statuses());
         ClientError::Unknown(Box::new(FailureDetails { is_write, waited, last: why, endpoints }))
@@ -326,7 +327,7 @@ async fn try_at(
         biased;
         result = answered => result,
         () = pool.superseded(endpoint) => {
-            Ok(AttemptResult::Lost("the leader changed after the request was sent".to_owned()))
+            Ok(AttemptResult::Lost("the leader changed after the request was sent".into()))
         }
     }
 }
@@ -362,7 +363,7 @@ async fn try_until(
     timed_out: impl Future<Output = ()>,
 ) -> Result<AttemptResult, Denied> {
     let Some(connection) = endpoint.connection() else {
-        return Ok(AttemptResult::Lost(crate::error::CONNECTION_LOST.to_owned()));
+        return Ok(AttemptResult::Lost(Cause::connection_lost()));
     };
     let _upload = endpoint.transfers.upload(message.payload_bytes());
     let answer = connection.execute(message, node_limit);

@@ -66,7 +66,8 @@ use session::Session;
 
 pub use bytes::Bytes;
 
-pub use error::{CONNECTION_LOST, ClientError, EndpointState, EndpointStatus, FailureDetails};
+pub use error::{Cause, CauseKind, ClientError, EndpointState, EndpointStatus, FailureDetails};
+pub use kvraft_kv::auth::AuthError;
 pub use kvraft_kv::prefix_end;
 
 pub use kvraft_config::{Address, PeerEndpoint};
@@ -303,9 +304,11 @@ impl Client {
         let reply = self.execute(&request, choice, &mut attempts).await?;
         match reply.response {
             Response::Answer(bytes) => match Answer::decode(&bytes) {
-                Ok(Answer { refused: Some(why), .. }) => Err(ClientError::Refused(why.to_string())),
+                Ok(Answer { refused: Some(why), .. }) => Err(ClientError::Refused(why.into())),
                 Ok(answer) => Ok((answer, reply.node)),
-                Err(error) => Err(ClientError::Refused(format!("malformed response: {error}"))),
+                Err(error) => {
+                    Err(ClientError::Refused(format!("malformed response: {error}").into()))
+                }
             },
             _ => Err(ClientError::Refused("the node sent an unexpected response to a read".into())),
         }
@@ -336,20 +339,21 @@ impl Client {
                 _ => Err("expected the result of a write".to_owned()),
             };
             let in_doubt = |why| attempts.in_doubt(&self.inner.pool, why);
-            let outcome = outcome
-                .map_err(|why| in_doubt(format!("the node's response is malformed: {why}")))?;
+            let outcome = outcome.map_err(|why| {
+                in_doubt(format!("the node's response is malformed: {why}").into())
+            })?;
             match (&outcome.effect, &command.operation) {
                 (OperationResult::Refused(Refusal::SessionExpired), _) if !attempts.ambiguous => {
                     self.renew_session(stamp.stamp.id, &attempts).await?;
                 }
                 (OperationResult::Refused(why), _) if attempts.ambiguous => {
-                    return Err(in_doubt(why.to_string()));
+                    return Err(in_doubt((*why).into()));
                 }
                 (OperationResult::Refused(why), _) => {
-                    return Err(ClientError::Refused(why.to_string()));
+                    return Err(ClientError::Refused((*why).into()));
                 }
                 (effect, operation) if matches_operation(effect, operation) => return Ok(outcome),
-                _ => return Err(in_doubt("the response is for another operation".to_owned())),
+                _ => return Err(in_doubt("the response is for another operation".into())),
             }
         }
     }

@@ -14,8 +14,7 @@
 //!   in transit does not count as silence (`transfer`).
 //! - *The leader changes although no connection breaks* (the old leader is partitioned from its
 //!   peers, or paused). Each node announces a new leader, and the calls that wait at the old one
-//!   then move ([`Pool::superseded`]). An older node does not, so the pool asks it for the leader
-//!   as long as a call stays unanswered.
+//!   then move ([`Pool::superseded`]).
 //! - *An endpoint belongs to another cluster.* Its state names the problem, and it is never used.
 //!   Unless the caller names the cluster, the first answer decides which one is meant.
 
@@ -30,7 +29,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep};
 
 use super::batch::Batcher;
-use super::error::{EndpointState, EndpointStatus};
+use super::error::{Cause, EndpointState, EndpointStatus};
 use super::transfer::Transfers;
 use kvraft_config::{Address, PeerEndpoint};
 use kvraft_consensus::FaultModel;
@@ -63,7 +62,8 @@ pub(super) struct Endpoint {
 }
 
 enum ConnectionState {
-    Down { why: String, tried: bool },
+    Connecting,
+    Down(Cause),
     Ready(Rc<Batcher>),
 }
 
@@ -76,7 +76,7 @@ impl Endpoint {
         Endpoint {
             place,
             address: RefCell::new(address),
-            state: RefCell::new(ConnectionState::Down { why: String::new(), tried: false }),
+            state: RefCell::new(ConnectionState::Connecting),
             hello: RefCell::new(None),
             heard: Cell::new(Instant::now()),
             suspect: Cell::new(false),
@@ -91,7 +91,7 @@ impl Endpoint {
         self.used.set(true);
         match &*self.state.borrow() {
             ConnectionState::Ready(connection) => Some(connection.clone()),
-            ConnectionState::Down { .. } => None,
+            ConnectionState::Connecting | ConnectionState::Down(_) => None,
         }
     }
 
@@ -144,14 +144,15 @@ impl Endpoint {
     }
 
     pub(super) fn is_settled(&self) -> bool {
-        !matches!(*self.state.borrow(), ConnectionState::Down { tried: false, .. })
+        !matches!(*self.state.borrow(), ConnectionState::Connecting)
     }
 
     pub(super) fn status(&self) -> EndpointStatus {
         let state = match &*self.state.borrow() {
             ConnectionState::Ready(_) if self.suspect.get() => EndpointState::Silent,
             ConnectionState::Ready(_) => EndpointState::Answering,
-            ConnectionState::Down { why, .. } => EndpointState::Down(why.clone()),
+            ConnectionState::Connecting => EndpointState::Connecting,
+            ConnectionState::Down(why) => EndpointState::Down(why.clone()),
         };
         EndpointStatus { address: self.address.borrow().clone(), node: self.node(), state }
     }
@@ -387,7 +388,7 @@ impl Pool {
     }
 
     /// Records a node's answer to `hello`. Fails if the node belongs to another cluster.
-    pub(super) fn record_hello(&self, endpoint: &Endpoint, hello: Hello) -> Result<(), String> {
+    pub(super) fn record_hello(&self, endpoint: &Endpoint, hello: Hello) -> Result<(), Cause> {
         match self.cluster.get() {
             // A liar that answers first must not exclude the honest nodes.
             Some(cluster) if cluster != hello.cluster && self.trusts_nodes() => {
@@ -408,6 +409,7 @@ impl Pool {
     }
 }
 
-fn foreign_node(hello: &Hello) -> String {
+fn foreign_node(hello: &Hello) -> Cause {
     format!("node {} belongs to another cluster, or to a restored or recovered one", hello.node)
+        .into()
 }

@@ -2,6 +2,7 @@
 
 mod connect;
 mod deadline;
+mod node;
 mod slow_leader;
 mod slow_link;
 
@@ -13,6 +14,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 use tokio::task::{JoinHandle, LocalSet};
 
+use self::node::*;
 use super::{CasResponse, Client, ClientError, EndpointState, Options};
 use kvraft_config::Address;
 use kvraft_kv::{Answer, Command, Expected, OperationResult, Outcome, Refusal, SessionStamp};
@@ -21,199 +23,6 @@ use kvraft_rpc::client_messages::{Hello, ReceivedRequest, read_request, write_re
 use kvraft_rpc::{Limits, Server, ServerOptions, listen};
 use kvraft_schema::client_capnp::client;
 use kvraft_types::{ClusterId, LogIndex, NodeId, Revision, Term};
-
-/// Reaction of a scripted node to a request.
-#[derive(Clone, Debug)]
-enum Reaction {
-    Reply(Response),
-    /// Closes the connection during the call.
-    Hangup,
-    /// Never answers.
-    Silence,
-    /// Needs this long to answer, and reports a timeout if the request allows less.
-    Slow(Duration),
-    /// Waits for a leader as long as the request allows. Its refusal takes this long to arrive.
-    WaitForLeader(Duration),
-}
-
-/// Instructions for a node, and the requests that it received.
-#[derive(Default)]
-struct Script {
-    /// Reactions to the next requests. After those, the node answers normally.
-    reactions: RefCell<VecDeque<Reaction>>,
-    seen: RefCell<Vec<Request>>,
-    leader: Cell<u64>,
-    term: Cell<u64>,
-    /// True while the node keeps its connections but does not answer, like a stopped process.
-    paused: Cell<bool>,
-    /// The answer to `hello` waits until this is false.
-    is_slow: Cell<bool>,
-    applied: Cell<u64>,
-    hellos: Cell<u64>,
-    cluster: Cell<u64>,
-}
-
-struct Node {
-    address: Address,
-    script: Rc<Script>,
-    /// Task of the server. A hang-up stops and restarts it.
-    server: Rc<RefCell<JoinHandle<()>>>,
-}
-
-struct Service {
-    node: u64,
-    script: Rc<Script>,
-    hangup: Rc<tokio::sync::Notify>,
-}
-
-impl client::Server for Service {
-    async fn hello(
-        self: Rc<Self>,
-        _: client::HelloParams,
-        mut results: client::HelloResults,
-    ) -> Result<(), capnp::Error> {
-        self.script.hellos.set(self.script.hellos.get() + 1);
-        if self.script.paused.get() {
-            return std::future::pending().await;
-        }
-        wait_until(|| !self.script.is_slow.get()).await;
-        let hello = Hello {
-            cluster: ClusterId(self.script.cluster.get()),
-            node: NodeId(self.node),
-            leader: Some(NodeId(self.script.leader.get())).filter(|leader| leader.0 != 0),
-            term: Term(self.script.term.get()),
-            applied_index: LogIndex(self.script.applied.get()),
-            revision: Revision(1),
-            build: "test".into(),
-        };
-        hello.write(results.get().init_hello());
-        Ok(())
-    }
-
-    async fn execute(
-        self: Rc<Self>,
-        params: client::ExecuteParams,
-        mut results: client::ExecuteResults,
-    ) -> Result<(), capnp::Error> {
-        let ReceivedRequest { request, timeout, .. } =
-            read_request(params.get()?.get_request()?).unwrap();
-        self.script.seen.borrow_mut().push(request.clone());
-        let reaction = self.script.reactions.borrow_mut().pop_front();
-        let response = match reaction.unwrap_or_else(|| Reaction::Reply(default_response(&request)))
-        {
-            Reaction::Reply(response) => response,
-            Reaction::Hangup => {
-                self.hangup.notify_one();
-                std::future::pending().await
-            }
-            Reaction::Silence => std::future::pending().await,
-            Reaction::Slow(needed) if needed <= timeout => default_response(&request),
-            Reaction::Slow(_) => {
-                tokio::time::sleep(timeout).await;
-                Response::Refused { why: RefusalReason::TimedOut, message: "too slow".into() }
-            }
-            Reaction::WaitForLeader(delay) => {
-                tokio::time::sleep(timeout + delay).await;
-                let why = RefusalReason::NoLeader { leader: None };
-                Response::Refused { why, message: "no leader".into() }
-            }
-        };
-        write_response(&response, results.get().init_response());
-        Ok(())
-    }
-}
-
-/// Returns the normal answer of a node.
-fn default_response(request: &Request) -> Response {
-    match request {
-        Request::Write { .. } => outcome(OperationResult::Put { existed: false }),
-        Request::Member(_) => unreachable!("this client sends no membership requests"),
-        Request::Read { .. } | Request::Lease { .. } => {
-            let answer = Answer { revision: Revision(7), ..Answer::default() };
-            Response::Answer(answer.encode())
-        }
-    }
-}
-
-fn outcome(effect: OperationResult) -> Response {
-    Response::Written(Outcome { revision: Revision(2), effect }.encode())
-}
-
-fn refused(why: RefusalReason) -> Reaction {
-    Reaction::Reply(Response::Refused { why, message: "scripted".into() })
-}
-
-impl Node {
-    fn start(directory: &TempDir, node: u64, leader: u64) -> Node {
-        let path = directory.path().join(format!("{node}.sock"));
-        let address = Address::Unix(path);
-        let script = Rc::new(Script::default());
-        script.leader.set(leader);
-        script.term.set(1);
-        script.applied.set(10 * node);
-        script.cluster.set(1);
-        let hangup = Rc::new(tokio::sync::Notify::new());
-        let serve = {
-            let (address, script, hangup) = (address.clone(), script.clone(), hangup.clone());
-            move || {
-                let listener = listen(&address).unwrap();
-                let options = ServerOptions {
-                    whom: "clients",
-                    max_connections: 10,
-                    limits: Limits::default(),
-                };
-                let (script, hangup) = (script.clone(), hangup.clone());
-                let service =
-                    move || Service { node, script: script.clone(), hangup: hangup.clone() };
-                let run = Server::new(listener, options)
-                    .run(move || capnp_rpc::new_client::<client::Client, _>(service()).client);
-                tokio::task::spawn_local(run)
-            }
-        };
-        let server = Rc::new(RefCell::new(serve()));
-        let current = server.clone();
-        tokio::task::spawn_local(async move {
-            loop {
-                hangup.notified().await;
-                let old = current.borrow().abort_handle();
-                old.abort();
-                while !old.is_finished() {
-                    tokio::task::yield_now().await;
-                }
-                *current.borrow_mut() = serve();
-            }
-        });
-        Node { address, script, server }
-    }
-
-    fn then(&self, reaction: Reaction) {
-        self.script.reactions.borrow_mut().push_back(reaction);
-    }
-
-    /// Makes the node report from now on that `leader` leads in `term`.
-    fn follows(&self, leader: u64, term: u64) {
-        self.script.leader.set(leader);
-        self.script.term.set(term);
-    }
-
-    fn requests(&self) -> usize {
-        self.script.seen.borrow().len()
-    }
-
-    fn stamps(&self) -> Vec<SessionStamp> {
-        let seen = self.script.seen.borrow();
-        seen.iter()
-            .filter_map(|request| match request {
-                Request::Write { command } => Command::decode(command).unwrap().session,
-                Request::Read { .. } | Request::Lease { .. } | Request::Member(_) => None,
-            })
-            .collect()
-    }
-
-    fn stop(&self) {
-        self.server.borrow().abort();
-    }
-}
 
 fn options() -> Options {
     Options {

@@ -2,13 +2,15 @@
 
 use std::time::Duration;
 
+use crate::error::{Cause, CauseKind};
 use kvraft_codec::CodecError;
+use kvraft_consensus::FaultModel;
+use kvraft_kv::Refusal;
+use kvraft_kv::auth::AuthError;
 use kvraft_net::login::Login;
 use kvraft_net::trace;
-use kvraft_protocol::{Request, Response};
-use kvraft_rpc::client_messages::{
-    BATCH_PROTOCOL, Hello, MAX_TIMEOUT, read_response, write_request,
-};
+use kvraft_protocol::{RefusalReason, Request, Response};
+use kvraft_rpc::client_messages::{Hello, MAX_TIMEOUT, read_response, write_request};
 use kvraft_schema::client_capnp::{self, Denial};
 use kvraft_types::Term;
 
@@ -17,39 +19,30 @@ pub(super) type Connection = client_capnp::client::Client;
 
 /// Error of a call without a valid answer. The request may or may not have arrived.
 #[derive(Debug)]
-pub(super) struct CallError(pub(super) String);
+pub(super) struct CallError(pub(super) Cause);
 
 impl CallError {
-    pub(super) fn disconnected() -> CallError {
-        CallError(crate::error::CONNECTION_LOST.to_owned())
+    fn malformed(error: CodecError) -> CallError {
+        CallError(error.to_string().into())
     }
 }
 
 impl From<capnp::Error> for CallError {
     fn from(error: capnp::Error) -> CallError {
-        match error.kind {
-            capnp::ErrorKind::Disconnected => CallError::disconnected(),
-            capnp::ErrorKind::Failed => CallError(error.extra),
-            _ => CallError(error.to_string()),
-        }
+        CallError(match error.kind {
+            capnp::ErrorKind::Disconnected => Cause::connection_lost(),
+            capnp::ErrorKind::Failed => error.extra.into(),
+            _ => error.to_string().into(),
+        })
     }
 }
 
-/// Claims of a node that [`Hello`] has no field for.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Features {
-    pub(super) is_byzantine: bool,
-    /// True if the node takes batches and announces leaders.
-    pub(super) has_batches: bool,
-}
-
-/// Requests a node's description of itself.
-pub(super) async fn hello(connection: &Connection) -> Result<(Hello, Features), CallError> {
+/// Requests a node's description of itself, and of the faults that its cluster tolerates.
+pub(super) async fn hello(connection: &Connection) -> Result<(Hello, FaultModel), CallError> {
     let answer = connection.hello_request().send().promise.await?;
     let hello = answer.get()?.get_hello()?;
-    let read = Hello::read(hello).map_err(|error| CallError(error.to_string()))?;
-    let has_batches = hello.get_protocol() >= BATCH_PROTOCOL;
-    Ok((read, Features { is_byzantine: hello.get_is_byzantine(), has_batches }))
+    let model = if hello.get_is_byzantine() { FaultModel::Byzantine } else { FaultModel::Crash };
+    Ok((Hello::read(hello).map_err(CallError::malformed)?, model))
 }
 
 /// Waits until the node knows the leader of a term after `term`.
@@ -57,7 +50,7 @@ pub(super) async fn next_leader(connection: &Connection, term: Term) -> Result<H
     let mut call = connection.next_leader_request();
     call.get().set_term(term.0);
     let answer = call.send().promise.await?;
-    Hello::read(answer.get()?.get_hello()?).map_err(|error| CallError(error.to_string()))
+    Hello::read(answer.get()?.get_hello()?).map_err(CallError::malformed)
 }
 
 /// Content of a call.
@@ -85,7 +78,7 @@ impl Message<'_> {
 #[derive(Debug)]
 pub(super) struct Denied {
     pub(super) denial: Denial,
-    pub(super) message: String,
+    pub(super) cause: Cause,
 }
 
 pub(super) type CallResult = Result<Result<Response, Denied>, CallError>;
@@ -111,13 +104,7 @@ pub(super) async fn execute(
             call.get().set_user(login.user());
             call.get().set_password(login.password());
             call.get().set_timeout_millis(limit.min(MAX_TIMEOUT).as_millis().max(1) as u32);
-            let answer = match call.send().promise.await {
-                // A cluster with an older program cannot have users.
-                Err(error) if error.kind == capnp::ErrorKind::Unimplemented => {
-                    return Ok(Err(Denied { denial: Denial::NotEnabled, message: error.extra }));
-                }
-                answer => answer?,
-            };
+            let answer = call.send().promise.await?;
             (read_response(answer.get()?.get_response()?), answer.get()?.get_denial())
         }
     };
@@ -128,10 +115,40 @@ pub(super) fn result_of(
     response: Result<Response, CodecError>,
     denial: Result<Denial, capnp::NotInSchema>,
 ) -> CallResult {
-    Ok(match (response.map_err(|error| CallError(error.to_string()))?, denial) {
+    Ok(match (response.map_err(CallError::malformed)?, denial) {
         (Response::Refused { message, .. }, Ok(denial)) if denial != Denial::None => {
-            Err(Denied { denial, message })
+            let kind = AuthError::decode(&message).map_or(CauseKind::Other, CauseKind::Auth);
+            Err(Denied { denial, cause: Cause::new(kind, message) })
         }
         (response, _) => Ok(response),
     })
+}
+
+/// Returns the cause of a node's refusal. A full quota and a full disk have the same reason on the
+/// wire, so only the message tells them apart.
+pub(super) fn cause_of(why: RefusalReason, message: String) -> Cause {
+    match why {
+        RefusalReason::NoSpace if message.contains(&Refusal::NoSpace.to_string()) => {
+            Cause::new(CauseKind::Store(Refusal::NoSpace), message)
+        }
+        _ => message.into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_messages_of_a_node_get_their_kinds() {
+        let no_space = |message: &str| cause_of(RefusalReason::NoSpace, message.to_owned()).kind;
+        let quota = "mvcc: database space exceeded: 5 bytes are stored, and the quota is 4";
+        assert_eq!(no_space(quota), CauseKind::Store(Refusal::NoSpace));
+        assert_eq!(no_space("the disk of node 1 is full"), CauseKind::Other);
+
+        let message = "permission denied".to_owned();
+        let response = Response::Refused { why: RefusalReason::Invalid, message };
+        let denied = result_of(Ok(response), Ok(Denial::Denied)).unwrap().unwrap_err();
+        assert_eq!(denied.cause.kind, CauseKind::Auth(AuthError::PermissionDenied));
+    }
 }

@@ -24,7 +24,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::call::{AttemptResult, Attempts, MAX_BACKOFF, first_timeout, try_once};
 use super::pool::Endpoint;
 use super::session::Session;
-use super::wire::Message;
+use super::wire::{Message, cause_of};
 use super::{Client, ClientError, matches_operation};
 use kvraft_kv::{Answer, Command, Operation, OperationResult, Outcome, Query, Refusal};
 use kvraft_protocol::witnesses::{ResultTally, RoundEnd, witnessed};
@@ -62,11 +62,11 @@ impl Client {
             OperationResult::Refused(why @ (Refusal::SessionExpired | Refusal::StaleSequence)) => {
                 let session = Session::open_signed(self.witnessed_index(&attempts).await?);
                 self.inner.session.replace(Some(session));
-                in_doubt(why.to_string())
+                in_doubt((*why).into())
             }
-            OperationResult::Refused(why) => Err(ClientError::Refused(why.to_string())),
+            OperationResult::Refused(why) => Err(ClientError::Refused((*why).into())),
             effect if matches_operation(effect, &command.operation) => Ok(outcome),
-            _ => in_doubt("the response is for another operation".to_owned()),
+            _ => in_doubt("the response is for another operation".into()),
         }
     }
 
@@ -112,11 +112,11 @@ impl Client {
         let read = Request::Read { query: query.encode(), consistency: Consistency::Linearizable };
         let agreed = self.agreed_result(read, &mut attempts).await?;
         let answer = Answer::decode(&agreed).map_err(|error| {
-            attempts.last_error = error.to_string();
+            attempts.last_error = error.to_string().into();
             attempts.give_up(&self.inner.pool)
         })?;
         match answer.refused {
-            Some(why) => Err(ClientError::Refused(why.to_string())),
+            Some(why) => Err(ClientError::Refused(why.into())),
             None => Ok(answer),
         }
     }
@@ -165,7 +165,8 @@ impl Client {
                         return Ok(end);
                     }
                     shared.borrow_mut().last_error =
-                        format!("fewer than {} nodes gave the same answer", pool.witnesses());
+                        format!("fewer than {} nodes gave the same answer", pool.witnesses())
+                            .into();
                 }
                 Response::Refused { why: RefusalReason::Invalid, message } => {
                     objections.push(message);
@@ -198,8 +199,9 @@ impl Client {
             let result = try_once(endpoint, message, limit).await;
             let why = match result {
                 Ok(AttemptResult::Answered(Response::Refused { why, message })) => {
-                    attempts.borrow_mut().last_error.clone_from(&message);
+                    let cause = cause_of(why, message.clone());
                     if matches!(why, Invalid | NoSpace | Disagreement) {
+                        attempts.borrow_mut().last_error = cause;
                         return Response::Refused { why, message };
                     }
                     // A read starts anew with each attempt, so a slow cluster needs a longer one.
@@ -207,20 +209,19 @@ impl Client {
                     if why == TimedOut && limit < self.inner.options.timeout {
                         limit = limit.saturating_mul(2);
                     }
-                    message
+                    cause
                 }
-                Ok(AttemptResult::Answered(Response::Unknown(why)) | AttemptResult::Lost(why)) => {
-                    why
-                }
+                Ok(AttemptResult::Answered(Response::Unknown(why))) => why.into(),
+                Ok(AttemptResult::Lost(why)) => why,
                 Ok(AttemptResult::Answered(response)) => return response,
                 Ok(AttemptResult::TimedOut) => {
                     endpoint.suspect();
                     limit *= 2;
-                    "a node did not answer in time".to_owned()
+                    "a node did not answer in time".into()
                 }
                 Err(denied) => {
-                    attempts.borrow_mut().last_error.clone_from(&denied.message);
-                    return Response::Unknown(denied.message);
+                    attempts.borrow_mut().last_error.clone_from(&denied.cause);
+                    return Response::Unknown(denied.cause.message);
                 }
             };
             attempts.borrow_mut().last_error = why;

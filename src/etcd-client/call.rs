@@ -284,7 +284,8 @@ impl RetryState {
             false => status.code(),
         };
         let (endpoint, text) = (endpoint.to_owned(), error::describe(status));
-        Error { kind, endpoint, code, text, waited: self.started_at.elapsed() }
+        let found_no_server = error::found_no_server(status);
+        Error { kind, endpoint, code, text, waited: self.started_at.elapsed(), found_no_server }
     }
 }
 

@@ -22,6 +22,7 @@ pub async fn defragment(member: &Client, limit: Duration) -> Result<(), Error> {
             code: Code::DeadlineExceeded,
             text: "the server did not answer in time".to_owned(),
             waited: limit,
+            found_no_server: false,
         });
     };
     answer.map(drop)

@@ -27,6 +27,7 @@ pub struct Error {
     pub text: String,
     /// Time spent on all attempts.
     pub waited: Duration,
+    pub(super) found_no_server: bool,
 }
 
 /// Reason why [`Client::connect`](super::Client::connect) failed.
@@ -60,8 +61,7 @@ impl Error {
 
     /// True if no server of the cluster listened at the endpoint of the last attempt.
     pub fn is_unreachable(&self) -> bool {
-        self.kind == Kind::Unavailable
-            && (self.text.starts_with(CANNOT_CONNECT) || self.text == ANOTHER_CLUSTER)
+        self.kind == Kind::Unavailable && self.found_no_server
     }
 }
 
@@ -89,9 +89,6 @@ pub(super) enum AttemptFailure {
     /// The request was refused.
     Refused,
 }
-
-/// Beginning of the text for a failed connection, in [`describe`].
-const CANNOT_CONNECT: &str = "cannot connect: ";
 
 /// Errors that etcd returns before it proposes anything. All of them may be temporary.
 ///
@@ -130,7 +127,7 @@ const IN_DOUBT_ERRORS: [&str; 8] = [
 /// Returns the result of an attempt that ended with this status.
 pub(super) fn classify(status: &Status) -> AttemptFailure {
     let text = status.message();
-    if never_connected(status) || text == ANOTHER_CLUSTER || PRE_PROPOSAL_ERRORS.contains(&text) {
+    if found_no_server(status) || PRE_PROPOSAL_ERRORS.contains(&text) {
         return AttemptFailure::NotApplied;
     }
     match status.code() {
@@ -144,6 +141,11 @@ pub(super) fn classify(status: &Status) -> AttemptFailure {
         }
         _ => AttemptFailure::Refused,
     }
+}
+
+/// True if no server of the cluster listened.
+pub(super) fn found_no_server(status: &Status) -> bool {
+    never_connected(status) || status.message() == ANOTHER_CLUSTER
 }
 
 fn never_connected(status: &Status) -> bool {
@@ -165,7 +167,7 @@ fn causes(status: &Status) -> impl Iterator<Item = Cause<'_>> {
 pub(super) fn describe(status: &Status) -> String {
     match causes(status).last() {
         Some(_) if is_client_timeout(status) => "the server did not answer in time".to_owned(),
-        Some(innermost) if never_connected(status) => format!("{CANNOT_CONNECT}{innermost}"),
+        Some(innermost) if never_connected(status) => format!("cannot connect: {innermost}"),
         Some(innermost) => format!("the connection was lost: {innermost}"),
         None if status.message().is_empty() => format!("{:?} (no message)", status.code()),
         None => status.message().to_owned(),
@@ -232,6 +234,7 @@ mod tests {
             code: Code::Unavailable,
             text: "etcdserver: request timed out".to_owned(),
             waited: Duration::from_millis(7_000),
+            found_no_server: false,
         };
         let unknown = error(Kind::Unknown).to_string();
         assert!(unknown.starts_with("outcome unknown"), "{unknown}");

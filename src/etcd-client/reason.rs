@@ -5,7 +5,6 @@
 
 use crate::Error;
 use kvraft_kv::auth::AuthError;
-use kvraft_kv::refusal_text::auth_error;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[doc(hidden)]
@@ -63,12 +62,19 @@ impl Reason {
     /// Same as [`Reason::of`], for an error of which only the message is left, as in a history.
     pub fn of_text(text: &str) -> Option<Reason> {
         let known = ENDINGS.into_iter().find(|(ending, _)| text.ends_with(ending));
-        known.map(|(_, reason)| reason).or_else(|| auth_error(text).map(Reason::Auth))
+        known.map(|(_, reason)| reason).or_else(|| AuthError::decode(text).map(Reason::Auth))
     }
 
     /// True if the server gave this reason for `error`.
     pub fn caused(self, error: &Error) -> bool {
         Reason::of(error) == Some(self)
+    }
+}
+
+impl Error {
+    /// Returns the reason of access control, if it has refused the request.
+    pub fn auth_error(&self) -> Option<AuthError> {
+        AuthError::decode(&self.text)
     }
 }
 

@@ -96,6 +96,7 @@ impl Survey {
                 code: Code::FailedPrecondition,
                 text: format!("it belongs to another cluster than {origin}"),
                 waited: Duration::ZERO,
+                found_no_server: false,
             });
         }
         // A learner refuses the list, and the client would ask it again until its time is up.

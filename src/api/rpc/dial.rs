@@ -1,5 +1,7 @@
 //! Connections from a client to a node, by address or by host name.
 
+use std::io;
+
 use super::{Socket, connect};
 use kvraft_config::{Address, PeerEndpoint};
 use kvraft_net::resolver;
@@ -23,21 +25,19 @@ pub async fn dial(
     place: &PeerEndpoint,
     tls: Option<&Credentials>,
     mut trying: impl FnMut(&Address),
-) -> Result<Socket, String> {
+) -> io::Result<Socket> {
     let host = match place {
         PeerEndpoint::Host { name, .. } => Some(name.as_str()),
         PeerEndpoint::Address(_) => None,
     };
     let mut why = String::new();
-    for address in resolve(place).await? {
+    for address in resolve(place).await.map_err(io::Error::other)? {
         trying(&address);
         why = match connect(&address).await {
-            Ok(stream) => {
-                return Socket::client(stream, tls, host).await.map_err(|error| error.to_string());
-            }
+            Ok(stream) => return Socket::client(stream, tls, host).await,
             Err(error) if error.nobody_listens() => "no process is listening".to_owned(),
             Err(error) => error.source.to_string(),
         };
     }
-    Err(why)
+    Err(io::Error::other(why))
 }

@@ -4,12 +4,15 @@ use std::cell::RefCell;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::Stream;
-use kvraft_net::tls::{Credentials, MaybeTlsStream, Protocol, Remote, RemoteCertificate};
+use kvraft_net::tls::{
+    Credentials, MaybeTlsStream, Protocol, Remote, RemoteCertificate, is_certificate_error,
+};
 
 /// Stream of one connection, with or without TLS.
 #[derive(Debug)]
@@ -17,6 +20,7 @@ pub struct Socket {
     inner: Inner,
     /// Bytes that were read to find out the protocol, and are read again first.
     preface: RefCell<Vec<u8>>,
+    has_certificate_error: Arc<AtomicBool>,
 }
 
 #[derive(Debug)]
@@ -27,7 +31,11 @@ enum Inner {
 
 impl From<Stream> for Socket {
     fn from(stream: Stream) -> Socket {
-        Socket { inner: Inner::Plain(stream), preface: RefCell::default() }
+        Socket {
+            inner: Inner::Plain(stream),
+            preface: RefCell::default(),
+            has_certificate_error: Arc::default(),
+        }
     }
 }
 
@@ -40,7 +48,11 @@ impl From<MaybeTlsStream> for Socket {
 impl Socket {
     /// Continues a connection from which `preface` has been read.
     pub fn after(preface: Vec<u8>, stream: MaybeTlsStream) -> Socket {
-        Socket { inner: Inner::Tls(RefCell::new(stream)), preface: RefCell::new(preface) }
+        Socket {
+            inner: Inner::Tls(RefCell::new(stream)),
+            preface: RefCell::new(preface),
+            has_certificate_error: Arc::default(),
+        }
     }
 
     /// Starts TLS on a new TCP connection if there are `credentials`. The server must have a
@@ -58,6 +70,12 @@ impl Socket {
             }
             (stream, _) => Ok(stream.into()),
         }
+    }
+
+    /// Returns a flag that is set once a read has failed because of a certificate. With TLS 1.3, a
+    /// client learns only then that its own was refused, and Cap'n Proto keeps only an error's text.
+    pub fn certificate_error_flag(&self) -> Arc<AtomicBool> {
+        self.has_certificate_error.clone()
     }
 
     /// Describes the other end. The address of a Unix socket is its user and process.
@@ -99,7 +117,11 @@ impl Socket {
             }
             Inner::Tls(stream) => {
                 let mut to = ReadBuf::new(to);
-                ready!(Pin::new(&mut *stream.borrow_mut()).poll_read(cx, &mut to))?;
+                let read = ready!(Pin::new(&mut *stream.borrow_mut()).poll_read(cx, &mut to));
+                if read.as_ref().is_err_and(is_certificate_error) {
+                    self.has_certificate_error.store(true, Ordering::Relaxed);
+                }
+                read?;
                 Poll::Ready(Ok(to.filled().len()))
             }
         }

@@ -8,7 +8,6 @@ use crate::{Global, output};
 use kvraft_advice::Advice;
 use kvraft_config::LOGIN_FILE;
 use kvraft_kv::auth::AuthError;
-use kvraft_kv::refusal_text;
 use kvraft_net::login::Login;
 
 const USER_VARIABLE: &str = "KVRAFT_USER";
@@ -135,7 +134,7 @@ fn first_line(input: impl Read) -> Result<String, String> {
 
 /// Adds the remedy to a failure that concerns the caller.
 pub fn add_hints(global: &Global, mut failure: Failure) -> Failure {
-    let cause = refusal_text::auth_error(&failure.message);
+    let cause = failure.auth_error;
     let is = |error| cause == Some(error);
     let name = global.login.known.get().map_or("NAME", |it| without_password(it.user(), true));
     let has_trial_users =

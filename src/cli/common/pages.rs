@@ -8,9 +8,7 @@ use bytes::Bytes;
 use crate::common::connection::ClusterConnection;
 use crate::failure::Failure;
 use kvraft_client::ClientError;
-use kvraft_kv::{
-    Answer, Query, RangeRequest, Refusal, SortOrder, SortTarget, after, prefix_end, refusal_text,
-};
+use kvraft_kv::{Answer, Query, RangeRequest, Refusal, SortOrder, SortTarget, after, prefix_end};
 use kvraft_protocol::Consistency;
 use kvraft_types::Revision;
 
@@ -60,10 +58,7 @@ impl Pages {
 }
 
 fn refusal_of<T>(result: &Result<T, ClientError>) -> Option<Refusal> {
-    match result {
-        Err(ClientError::Refused(why)) => refusal_text::refusal(why),
-        _ => None,
-    }
+    result.as_ref().err()?.refusal()
 }
 
 fn overtaken(revision: Revision) -> Failure {

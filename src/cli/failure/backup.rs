@@ -88,7 +88,7 @@ impl From<SaveError> for Failure {
                 Failure::new(Exit::NoQuorum, message)
             }
             SaveError::Unwritable(_) | SaveError::Refused { .. } | SaveError::Download { .. } => {
-                Failure::failed(message)
+                Failure::failed(message).with_relayed_refusal()
             }
             SaveError::Outdated { .. } => Failure::failed(message).next("try again"),
             SaveError::Damaged { .. } => {

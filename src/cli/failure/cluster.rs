@@ -36,13 +36,12 @@ impl From<HandleError> for Failure {
             HandleError::NeedsKvraft { .. } => Failure::usage(message).next(see_real_etcd()),
             HandleError::TimedOut { .. } => Failure::new(Exit::NoQuorum, message),
             HandleError::Attach(AttachError::Unreachable(_)) => {
-                Failure::new(Exit::NoQuorum, message).next(
+                Failure::new(Exit::NoQuorum, message).with_relayed_refusal().next(
                     "a host that waits for the others says why in its log, and at :2381/ready",
                 )
             }
-            HandleError::Attach(_) | HandleError::WriteInto { .. } | HandleError::Thread(_) => {
-                Failure::failed(message)
-            }
+            HandleError::Attach(_) => Failure::failed(message).with_relayed_refusal(),
+            HandleError::WriteInto { .. } | HandleError::Thread(_) => Failure::failed(message),
             HandleError::Operator(error) => {
                 error.downcast().map_or_else(|_| Failure::failed(message), |failure| *failure)
             }

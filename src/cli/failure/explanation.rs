@@ -8,12 +8,12 @@ use std::time::Duration;
 use super::{Cause, Exit, Failure, request, silent_supervisor};
 use crate::Global;
 use kvraft_advice::Advice;
-use kvraft_client::ClientError;
+use kvraft_client::{CauseKind, ClientError};
 use kvraft_diagnosis::Diagnosis;
 use kvraft_etcd_client::Reason;
 use kvraft_handle::ClusterHandle;
 use kvraft_handle::error::SupervisorView;
-use kvraft_kv::{Refusal, refusal_text};
+use kvraft_kv::Refusal;
 use tokio::time::{sleep, timeout};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -80,14 +80,13 @@ fn add_lines(mut failure: Failure, diagnosis: &Diagnosis, remedy: Advice) -> Fai
 }
 
 fn lacks_space(cause: &Cause) -> bool {
-    let is_quota = |text| refusal_text::refusal(text) == Some(Refusal::NoSpace);
     match cause {
-        Cause::Request(ClientError::Refused(why)) => is_quota(why),
         // etcd may apply a write that it answers with this error, and in a Byzantine cluster
         // another node may have accepted it.
         Cause::Request(ClientError::Unknown(details)) => {
-            Reason::of_text(&details.last) == Some(Reason::NoSpace) || is_quota(&details.last)
+            details.last.kind == CauseKind::Store(Refusal::NoSpace)
         }
+        Cause::Request(error) => error.refusal() == Some(Refusal::NoSpace),
         Cause::EtcdCall(error) => Reason::NoSpace.caused(error),
         _ => false,
     }

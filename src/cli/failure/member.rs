@@ -10,8 +10,10 @@ impl From<SurveyError> for Failure {
     fn from(error: SurveyError) -> Failure {
         let message = error.to_string();
         match error {
-            SurveyError::LacksRole(refusal) => Failure { message, ..refusal.into() }
-                .next("log in as a user with the role root: --user NAME"),
+            SurveyError::LacksRole(refusal) => {
+                Failure { message, auth_error: None, ..refusal.into() }
+                    .next("log in as a user with the role root: --user NAME")
+            }
             SurveyError::BehindProxy(_) => Failure::usage(message).next(NAME_MEMBERS),
             SurveyError::Silent { .. }
             | SurveyError::NoLeader

@@ -4,7 +4,7 @@
 //! quorum, or a slow quorum from none.
 
 use super::{Cause, Failure};
-use kvraft_client::{CONNECTION_LOST, ClientError, EndpointState, EndpointStatus, FailureDetails};
+use kvraft_client::{CauseKind, ClientError, EndpointState, EndpointStatus, FailureDetails};
 use kvraft_config::Address;
 use kvraft_control::State;
 use kvraft_control::health::ClusterReport;
@@ -63,7 +63,7 @@ fn with_report(
         (node.state == State::Running).then(|| format!("node {}", node.node))
     };
     let reasons = refusals(details, running_node);
-    if has_never_connected(error, details) && reasons.contains("certificate") {
+    if has_never_connected(error, details) && has_cause(details, CauseKind::Certificate) {
         let list = cluster.selection().kvctl.command("certs list");
         return cannot_connect(error, &reasons, failure).suggest("check the certificates", list);
     }
@@ -87,10 +87,10 @@ fn without_report(
     let reasons = refusals(details, |address| Some(address.to_string()));
     let has_never_connected = has_never_connected(error, details);
     let status = cluster.selection().kvctl.command("cluster status");
-    if has_never_connected && reasons.contains("certificate") {
+    if has_never_connected && has_cause(details, CauseKind::Certificate) {
         cannot_connect(error, &reasons, failure)
             .next("check the files of --cacert, --cert and --key")
-    } else if has_never_connected && reasons.contains(CONNECTION_LOST) {
+    } else if has_never_connected && has_cause(details, CauseKind::ConnectionLost) {
         // An etcd closes a connection without TLS, and gives no reason.
         failure.next("if this is an etcd with TLS, name its authority with --cacert")
     } else if details.endpoints.is_empty() {
@@ -104,6 +104,12 @@ fn has_never_connected(error: &ClientError, details: &FailureDetails) -> bool {
     // The errors of etcd's client list no endpoints.
     let endpoints = details.endpoints.len();
     endpoints > 0 && details.missing().count() == endpoints && error.is_without_effect()
+}
+
+/// True if an endpoint is down for a reason of this kind.
+fn has_cause(details: &FailureDetails, kind: CauseKind) -> bool {
+    let mut states = details.endpoints.iter().map(|endpoint| &endpoint.state);
+    states.any(|state| matches!(state, EndpointState::Down(why) if why.kind == kind))
 }
 
 /// Keeps what the command has added around the error, such as the key.
@@ -124,9 +130,7 @@ fn not_running(cluster: &ClusterHandle, error: &str, failure: Failure) -> Failur
 /// Returns one line with the reason for each endpoint that has a `name` and cannot be connected to.
 fn refusals(details: &FailureDetails, name: impl Fn(&Address) -> Option<String>) -> String {
     let line = |endpoint: &EndpointStatus| match &endpoint.state {
-        EndpointState::Down(why) if !why.is_empty() => {
-            Some(format!("\n       {}: {why}", name(&endpoint.address)?))
-        }
+        EndpointState::Down(why) => Some(format!("\n       {}: {why}", name(&endpoint.address)?)),
         _ => None,
     };
     details.endpoints.iter().filter_map(line).collect()

@@ -11,7 +11,7 @@ use crate::common::job::{Job, Needs};
 use crate::failure::CommandResult;
 use crate::output::{self, Format, Progress};
 use kvraft_client::ClientError;
-use kvraft_kv::{Operation, Query, Refusal, refusal_text};
+use kvraft_kv::{Operation, Query, Refusal};
 use kvraft_protocol::Consistency;
 use kvraft_types::Revision;
 
@@ -65,10 +65,7 @@ async fn run(global: &Global, command: Compact) -> CommandResult {
     let revision = match cluster.client.write(Operation::Compact { revision: compacted }).await {
         Ok(outcome) => outcome.revision,
         // Nothing was written since the last compaction.
-        Err(ClientError::Refused(why))
-            if command.revision.is_none()
-                && refusal_text::refusal(&why) == Some(Refusal::Compacted) =>
-        {
+        Err(error) if command.revision.is_none() && error.refusal() == Some(Refusal::Compacted) => {
             compacted
         }
         Err(error) => return Err(error.into()),

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::{Attempts, ClientError, EndpointChoice};
 use crate::Client;
-use kvraft_kv::{Answer, LeaseStatus, Query, Refusal, refusal_text};
+use kvraft_kv::{Answer, LeaseStatus, Query, Refusal};
 use kvraft_protocol::{Consistency, LeaseRequest, Request, Response};
 use kvraft_types::LeaseId;
 
@@ -18,11 +18,13 @@ impl Client {
         match self.execute(&request, EndpointChoice::Leader, &mut attempts).await?.response {
             Response::Answer(bytes) => match Answer::decode(&bytes) {
                 Ok(Answer { refused: Some(Refusal::LeaseNotFound), .. }) => Ok(None),
-                Ok(Answer { refused: Some(why), .. }) => Err(ClientError::Refused(why.to_string())),
+                Ok(Answer { refused: Some(why), .. }) => Err(ClientError::Refused(why.into())),
                 Ok(answer) => Ok(answer.leases.into_iter().next()),
-                Err(error) => Err(ClientError::Refused(format!("malformed response: {error}"))),
+                Err(error) => {
+                    Err(ClientError::Refused(format!("malformed response: {error}").into()))
+                }
             },
-            _ => Err(ClientError::Refused("the node sent an unexpected response".to_owned())),
+            _ => Err(ClientError::Refused("the node sent an unexpected response".into())),
         }
     }
 
@@ -32,11 +34,7 @@ impl Client {
         let query = Query::Lease { id, keys: false, after: Bytes::new() };
         match self.query(&query, Consistency::Stale).await {
             Ok((answer, _)) => Ok(answer.leases.into_iter().next()),
-            Err(ClientError::Refused(why))
-                if refusal_text::refusal(&why) == Some(Refusal::LeaseNotFound) =>
-            {
-                Ok(None)
-            }
+            Err(error) if error.refusal() == Some(Refusal::LeaseNotFound) => Ok(None),
             Err(error) => Err(error),
         }
     }

@@ -43,18 +43,18 @@ impl Client {
                 None => Ok(Bytes::new()),
             };
             let token = token.map_err(|error| self.unless_in_doubt(error, attempts))?;
-            let Denied { denial, message } =
+            let Denied { denial, cause } =
                 match self.send(Message::Request(request, &token), choice, attempts).await? {
                     Ok(reply) => return Ok(reply),
                     Err(denied) => denied,
                 };
             match (denial, &login) {
                 // The session gives every attempt this answer, so an earlier one had no effect.
-                (Denial::Denied, _) => return Err(ClientError::Refused(message)),
+                (Denial::Denied, _) => return Err(ClientError::Refused(cause)),
                 (_, Some(login)) if std::mem::take(&mut may_log_in_again) => {
                     login.forget_token(&token).await;
                 }
-                _ => return Err(self.unless_in_doubt(ClientError::Refused(message), attempts)),
+                _ => return Err(self.unless_in_doubt(ClientError::Refused(cause), attempts)),
             }
         }
     }
@@ -67,7 +67,7 @@ impl Client {
             Ok(Reply { response: Response::Answer(token), .. }) => Ok(token),
             Ok(_) => Err(ClientError::Refused("the node sent an unexpected response".into())),
             Err(Denied { denial: Denial::NotEnabled, .. }) => Ok(PLACEHOLDER_TOKEN),
-            Err(Denied { message, .. }) => Err(ClientError::Refused(message)),
+            Err(Denied { cause, .. }) => Err(ClientError::Refused(cause)),
         }
     }
 

@@ -18,7 +18,7 @@ async fn connecting_does_not_wait_for_a_paused_leader() {
             let (client, ()) = tokio::join!(Client::connect(&endpoints, options), elect);
             let client = client.unwrap();
             assert_eq!(client.leader(), Some(NodeId(2)));
-            let untried = EndpointState::Down(String::new());
+            let untried = EndpointState::Connecting;
             assert_eq!(client.endpoints()[0].state, untried, "its hello has not timed out yet");
         })
         .await;

@@ -24,7 +24,7 @@ async fn a_node_that_refuses_every_attempt_leaves_no_doubt_at_any_timeout() {
     for timeout in (500..3_000).step_by(50).map(Duration::from_millis) {
         for error in LocalSet::new().run_until(errors_after(timeout)).await {
             let ClientError::NoQuorum(details) = &error else { panic!("{timeout:?}: {error}") };
-            assert_eq!(details.last, "no leader", "{timeout:?}");
+            assert_eq!(details.last.message, "no leader", "{timeout:?}");
         }
     }
 }

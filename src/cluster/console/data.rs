@@ -15,7 +15,6 @@ use super::node_client::{self, token_of, with_token};
 use super::response::json;
 use kvraft_client::{ClientError, Consistency, KeyValue, Operation, Query, Revision};
 use kvraft_kv::auth::AuthError;
-use kvraft_kv::refusal_text;
 use kvraft_net::login::Login;
 use kvraft_observe::RouteBody;
 use kvraft_store_client::StoreClient;
@@ -147,24 +146,20 @@ async fn through_node(
 }
 
 pub(super) fn failure(error: ClientError, has_login: bool) -> Failure {
-    match error {
-        ClientError::Unknown(details) => Failure::Unknown { reason: details.last },
-        ClientError::NoQuorum(details) | ClientError::NotProposed(details) => {
-            Failure::refused(details.last)
-        }
-        ClientError::Refused(why) if is_about_login(&why) => {
-            let anonymous = "this cluster has users: enter a name and a password";
-            let reason = if has_login { why } else { anonymous.to_owned() };
-            Failure::Refused { reason, needs_login: true }
-        }
-        ClientError::Refused(why) | ClientError::Invalid(why) => Failure::refused(why),
-    }
-}
-
-/// True for the refusals of a caller who is not logged in. Clients get them only as text.
-fn is_about_login(why: &str) -> bool {
     use AuthError::{InvalidToken, LoginFailed, NoUser};
-    matches!(refusal_text::auth_error(why), Some(NoUser | InvalidToken | LoginFailed))
+    let needs_login = matches!(error.auth_error(), Some(NoUser | InvalidToken | LoginFailed));
+    match error {
+        ClientError::Unknown(details) => Failure::Unknown { reason: details.last.message },
+        ClientError::NoQuorum(details) | ClientError::NotProposed(details) => {
+            Failure::refused(details.last.message)
+        }
+        ClientError::Refused(_) if needs_login && !has_login => {
+            let reason = "this cluster has users: enter a name and a password".to_owned();
+            Failure::Refused { reason, needs_login }
+        }
+        ClientError::Refused(why) => Failure::Refused { reason: why.message, needs_login },
+        other => Failure::refused(other.brief()),
+    }
 }
 
 impl Failure {

@@ -88,7 +88,7 @@ pub async fn token_of(login: &Login) -> Option<Bytes> {
 fn connect_problem(error: &ClientError) -> String {
     let endpoint = error.details().and_then(|details| details.endpoints.first());
     match endpoint.map(|endpoint| &endpoint.state) {
-        Some(EndpointState::Down(why)) if !why.is_empty() => why.clone(),
+        Some(EndpointState::Down(why)) => why.to_string(),
         _ => "it does not answer".to_owned(),
     }
 }

@@ -118,7 +118,7 @@ async fn restrict_to_node(
 ) -> Result<Client, HandleError> {
     let Some(place) = client.place_of(node).await else {
         let silent = client.endpoints().into_iter().filter_map(|status| match status.state {
-            EndpointState::Down(why) => Some(why),
+            EndpointState::Down(why) => Some(why.message),
             _ => None,
         });
         return Err(HandleError::NotAnEndpoint { node, silent: silent.collect() });

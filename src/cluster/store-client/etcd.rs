@@ -8,7 +8,7 @@ use futures::future::join_all;
 
 use super::Servers;
 use super::messages::{self, key_value, revision};
-use kvraft_client::{CasResponse, ClientError, DeleteResponse, FailureDetails};
+use kvraft_client::{CasResponse, Cause, CauseKind, ClientError, DeleteResponse, FailureDetails};
 use kvraft_etcd_client::defragmentation::finish_compaction;
 use kvraft_etcd_client::known_bugs::{FAILED_TRANSACTION, Version};
 use kvraft_etcd_client::survey::Survey;
@@ -226,22 +226,23 @@ const INVALID_REQUEST: [&str; 5] = [
 fn client_error(error: Error, is_write: bool) -> ClientError {
     let reason = Reason::of(&error);
     let why = error.text.trim_start_matches("etcdserver: ").to_owned();
-    let last = format!("etcd at {}: {why}", error.endpoint);
-    let waited = error.waited;
-    let details = Box::new(FailureDetails { is_write, waited, last, endpoints: Vec::new() });
+    let kind = match reason {
+        Some(Reason::Compacted) => CauseKind::Store(Refusal::Compacted),
+        Some(Reason::FutureRevision) => CauseKind::Store(Refusal::FutureRevision),
+        Some(Reason::LeaseNotFound) => CauseKind::Store(Refusal::LeaseNotFound),
+        Some(Reason::NoSpace) => CauseKind::Store(Refusal::NoSpace),
+        Some(Reason::Auth(error)) => CauseKind::Auth(error),
+        _ => CauseKind::Other,
+    };
+    let last = Cause::new(kind, format!("etcd at {}: {why}", error.endpoint));
+    let details = Box::new(FailureDetails::new(is_write, error.waited, last));
     match error.kind {
         Kind::Refused if INVALID_REQUEST.iter().any(|it| why.starts_with(it)) => {
-            ClientError::Invalid(details.last)
+            ClientError::Invalid(details.last.message)
         }
         // If etcd notices the full quota after the commit, it still applies the write.
         Kind::Refused if reason == Some(Reason::NoSpace) => ClientError::Unknown(details),
-        // Callers recognise these refusals as the state machine words them.
-        Kind::Refused => ClientError::Refused(match reason {
-            Some(Reason::Compacted) => Refusal::Compacted.to_string(),
-            Some(Reason::FutureRevision) => Refusal::FutureRevision.to_string(),
-            Some(Reason::LeaseNotFound) => Refusal::LeaseNotFound.to_string(),
-            _ => why,
-        }),
+        Kind::Refused => ClientError::Refused(Cause::new(kind, why)),
         Kind::Unavailable if reason == Some(Reason::NoLeader) => ClientError::NoQuorum(details),
         Kind::Unavailable => ClientError::NotProposed(details),
         Kind::Unknown => ClientError::Unknown(details),

@@ -57,6 +57,9 @@ pub fn trial_failure(error: TrialError) -> Failure {
     match error {
         TrialError::Control(error) => error.into(),
         TrialError::Invalid(why) => Failure::usage(why),
+        TrialError::Denied { message, cause } => {
+            Failure { auth_error: cause, ..Failure::failed(message) }
+        }
         TrialError::NotNow(_) | TrialError::Recording(_) => Failure::failed(error.to_string()),
     }
 }

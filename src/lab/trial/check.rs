@@ -3,6 +3,7 @@
 use serde::Serialize;
 
 use kvraft_control::ControlError;
+use kvraft_kv::auth::AuthError;
 use kvraft_scenario::ExpectationResult;
 use kvraft_supervisor::launch::LaunchError;
 
@@ -67,6 +68,9 @@ pub enum TrialError {
     /// The current state of the cluster does not allow a trial.
     #[error("{0}")]
     NotNow(String),
+    /// The cluster does not let the trial's clients in.
+    #[error("{message}")]
+    Denied { message: String, cause: Option<AuthError> },
     #[error("there is nothing to check: {0}")]
     Recording(String),
 }

@@ -128,14 +128,8 @@ mod tests {
 
     #[test]
     fn only_errors_that_rule_out_an_effect_are_failures() {
-        let trouble = || {
-            Box::new(FailureDetails {
-                is_write: true,
-                waited: Duration::from_secs(1),
-                last: "silence".into(),
-                endpoints: Vec::new(),
-            })
-        };
+        let trouble =
+            || Box::new(FailureDetails::new(true, Duration::from_secs(1), "silence".into()));
         let certain = [
             ClientError::Invalid("too long".into()),
             ClientError::Refused("the disk is full".into()),

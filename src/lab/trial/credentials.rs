@@ -80,12 +80,19 @@ impl ClientCredentials {
     /// Fails if the cluster denies these clients the keys of `prefix`. A trial would then consist
     /// of refusals, and prove nothing.
     pub async fn test(&self, nodes: &[NodeEndpoints], prefix: &str) -> Result<(), TrialError> {
-        let denied = |why: String| TrialError::NotNow(format!("cannot read {prefix}: {why}"));
+        let denied = |why: &str, cause| TrialError::Denied {
+            message: format!("cannot read {prefix}: {why}"),
+            cause,
+        };
         if !self.engine().has_native_api() {
             let endpoints = nodes.iter().filter_map(|node| Some(node.grpc?.to_string()));
-            let client = self.etcd_client(endpoints, Options::default()).map_err(denied)?;
+            let client = self
+                .etcd_client(endpoints, Options::default())
+                .map_err(|why| denied(&why, None))?;
             return match client.get_value(prefix.to_owned(), Consistency::Stale).await {
-                Err(error) if error.kind == Kind::Refused => Err(denied(error.text)),
+                Err(error) if error.kind == Kind::Refused => {
+                    Err(denied(&error.text, error.auth_error()))
+                }
                 _ => Ok(()),
             };
         }
@@ -96,7 +103,9 @@ impl ClientCredentials {
             Box::pin(async move {
                 let client = connect(&address, self, TEST_TIMEOUT, TEST_TIMEOUT).await.ok_or(())?;
                 match client.range(range, Consistency::Stale).await {
-                    Err(ClientError::Refused(why)) => Ok(Some(why)),
+                    Err(ref error @ ClientError::Refused(ref why)) => {
+                        Ok(Some(denied(&why.message, error.auth_error())))
+                    }
                     other => other.map(|_| None).map_err(drop),
                 }
             })
@@ -106,7 +115,7 @@ impl ClientCredentials {
         }
         // The first answer counts, because some nodes may be paused.
         match futures::future::select_ok(nodes.iter().map(read)).await {
-            Ok((Some(why), _)) => Err(denied(why.to_string())),
+            Ok((Some(refusal), _)) => Err(refusal),
             Ok((None, _)) | Err(()) => Ok(()),
         }
     }

@@ -50,9 +50,35 @@ fn in_words(error: impl ToString) -> String {
 /// Replaces the text of an error that TLS caused, and leaves other errors as they are.
 pub(super) fn io_error(error: io::Error) -> io::Error {
     match tls_error(&error) {
-        Some(cause) => io::Error::new(io::ErrorKind::InvalidData, describe(cause)),
+        Some(cause) => io::Error::new(io::ErrorKind::InvalidData, Explained(cause.clone())),
         None => error,
     }
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("{}", describe(.0))]
+struct Explained(Error);
+
+/// True if a connection has failed because one side did not accept the other's certificate.
+pub fn is_certificate_error(error: &io::Error) -> bool {
+    use AlertDescription::*;
+    let Some(Explained(cause)) = error.get_ref().and_then(|it| it.downcast_ref()) else {
+        return false;
+    };
+    matches!(
+        cause,
+        Error::InvalidCertificate(_)
+            | Error::NoCertificatesPresented
+            | Error::AlertReceived(
+                CertificateRequired
+                    | CertificateRevoked
+                    | CertificateExpired
+                    | UnknownCA
+                    | BadCertificate
+                    | CertificateUnknown
+                    | UnsupportedCertificate
+            )
+    )
 }
 
 pub(super) fn tls_error(error: &io::Error) -> Option<&Error> {

@@ -34,6 +34,7 @@ pub use acceptor::{AcceptError, Acceptor, ClientAuth, ServerTls, preferring_http
 pub use certificate::CertificateInfo;
 pub use cluster::{ADMIN, cluster_credentials, cluster_mode};
 pub use credentials::{Credentials, check_usages, use_for_host};
+pub use explain::is_certificate_error;
 pub use files::read_text;
 pub use files::{TlsError, TlsFiles, read_certificates, read_keys};
 pub use peer_name::PeerName;

@@ -55,7 +55,6 @@ pub mod limits;
 mod pending_deletions;
 mod prefix;
 mod query;
-pub mod refusal_text;
 mod restore;
 mod result_size;
 pub mod revision_bump;

@@ -11,7 +11,7 @@ use tokio::sync::OnceCell;
 
 use kvraft_client::ClientError;
 use kvraft_handle::StoreClient;
-use kvraft_kv::{Operation, PutRequest, Refusal, RequestOp, Transaction, refusal_text};
+use kvraft_kv::{Operation, PutRequest, Refusal, RequestOp, Transaction};
 use kvraft_types::LeaseId;
 
 /// New leases by the IDs of the old ones.
@@ -63,11 +63,7 @@ pub async fn put(
     let transaction = Transaction { success: vec![RequestOp::Put(put)], ..Transaction::default() };
     match client.write(Operation::Transaction(transaction)).await {
         // The lease expired before this put, so the key would already be gone.
-        Err(ClientError::Refused(why))
-            if refusal_text::refusal(&why) == Some(Refusal::LeaseNotFound) =>
-        {
-            Ok(())
-        }
+        Err(error) if error.refusal() == Some(Refusal::LeaseNotFound) => Ok(()),
         done => done.map(drop),
     }
 }

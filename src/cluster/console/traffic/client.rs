@@ -10,7 +10,6 @@ use crate::data::{Failure, failure};
 use crate::node_client;
 use kvraft_client::{ClientError, Consistency, Query};
 use kvraft_kv::auth::AuthError;
-use kvraft_kv::refusal_text;
 use kvraft_store_client::StoreClient;
 use kvraft_types::NodeId;
 
@@ -131,9 +130,7 @@ async fn write(
 
 impl RoundError {
     fn of(error: ClientError, has_login: bool) -> RoundError {
-        if let ClientError::Refused(why) = &error
-            && refusal_text::auth_error(why) == Some(AuthError::PermissionDenied)
-        {
+        if error.auth_error() == Some(AuthError::PermissionDenied) {
             let reason = format!("this user may not write and read the keys under `{PREFIX}`");
             return RoundError::Denied(Denial { reason });
         }

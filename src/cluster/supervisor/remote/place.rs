@@ -97,7 +97,8 @@ impl Place {
         let RemoteOptions { tls, login, exec, .. } = &*self.options;
         let connected = async {
             let trying = |address: &Address| drop(self.address.replace(Some(address.clone())));
-            let socket = dial(&self.endpoint.place(), tls.as_ref(), trying).await?;
+            let socket = dial(&self.endpoint.place(), tls.as_ref(), trying).await;
+            let socket = socket.map_err(|error| error.to_string())?;
             NodeClient::over_client_port("the node".to_owned(), socket, login.as_ref()).await
         };
         let late = |_| format!("no answer within {CONNECT_TIMEOUT:?}");

@@ -52,18 +52,22 @@ impl Accounts {
             operator.etcd_client(endpoints, Options { timeout: TIMEOUT, ..Options::default() });
         let client = client.map_err(TrialError::NotNow)?;
         let failed = |why| TrialError::NotNow(format!("cannot set up users: {why}"));
+        let denied = |error: Error| TrialError::Denied {
+            message: format!("cannot set up users: {error}"),
+            cause: error.auth_error(),
+        };
         let leftover = std::fs::read(recovery).ok().and_then(|it| serde_json::from_slice(&it).ok());
         if let Some(record) = leftover {
             // If the operator has cleaned up, the login fails and there is nothing to do.
             let _ = Accounts::of(&client, record, recovery).remove().await;
         }
-        let record = Record::of(&client).await.map_err(|error| failed(error.to_string()))?;
+        let record = Record::of(&client).await.map_err(denied)?;
         let text = serde_json::to_string_pretty(&record).unwrap_or_default();
         replace_file(recovery, text.as_bytes()).map_err(|error| failed(error.to_string()))?;
         let accounts = Accounts::of(&client, record, recovery);
         if let Err(error) = accounts.add_all(&client).await {
             let _ = accounts.remove().await;
-            return Err(failed(error.to_string()));
+            return Err(denied(error));
         }
         Ok(accounts)
     }

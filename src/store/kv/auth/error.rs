@@ -47,8 +47,46 @@ pub enum AuthError {
 }
 
 impl AuthError {
+    const ALL: [AuthError; 17] = [
+        AuthError::NoUser,
+        AuthError::InvalidToken,
+        AuthError::LoginFailed,
+        AuthError::PermissionDenied,
+        AuthError::NotEnabled,
+        AuthError::NoRootUser,
+        AuthError::NoRootRole,
+        AuthError::UserExists,
+        AuthError::UserNotFound,
+        AuthError::EmptyRoleName,
+        AuthError::RoleExists,
+        AuthError::RoleNotFound,
+        AuthError::RoleNotGranted,
+        AuthError::PermissionNotGranted,
+        AuthError::InvalidManagement,
+        AuthError::InvalidName,
+        AuthError::TooMany,
+    ];
+
+    /// Decodes the refusal at the end of a server's message. Only its text travels to a client.
+    pub fn decode(message: &str) -> Option<AuthError> {
+        AuthError::ALL.into_iter().find(|error| message.ends_with(&error.to_string()))
+    }
+
     /// True if the request may succeed after a new login.
     pub fn needs_login(self) -> bool {
         matches!(self, AuthError::NoUser | AuthError::InvalidToken)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_text_leads_back_to_its_own_refusal() {
+        for original in AuthError::ALL {
+            assert_eq!(AuthError::decode(&format!("etcdserver: {original}")), Some(original));
+        }
+        assert_eq!(AuthError::decode("too busy"), None);
     }
 }
