@@ -2,6 +2,7 @@
 
 /// Property that a store guarantees.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
 pub enum Property {
     /// Some order of the operations explains all responses.
     Linearizability,

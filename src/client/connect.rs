@@ -43,6 +43,7 @@ impl Client {
 
     /// Same as [`Client::connect_to`], but uses only nodes of `cluster`, if it is given. Another
     /// cluster may have taken the port of a node that is down.
+    #[doc(hidden)]
     pub async fn connect_to_cluster(
         cluster: Option<ClusterId>,
         endpoints: &[PeerEndpoint],
@@ -84,17 +85,20 @@ impl Client {
     }
 
     /// Returns the cluster that was given to [`Client::connect_to_cluster`].
+    #[doc(hidden)]
     pub fn expected_cluster(&self) -> Option<ClusterId> {
         self.inner.pool.expected_cluster
     }
 
     /// Returns the endpoints as they were given, in the order of [`Client::endpoints`].
+    #[doc(hidden)]
     pub fn places(&self) -> Vec<PeerEndpoint> {
         self.inner.pool.endpoints.iter().map(|endpoint| endpoint.place.clone()).collect()
     }
 
     /// Returns the endpoint of `node`, or `None` once every endpoint has been tried. Connecting
     /// waits only for the leader, so the other nodes may not have answered yet.
+    #[doc(hidden)]
     pub async fn place_of(&self, node: NodeId) -> Option<PeerEndpoint> {
         let (endpoints, mut changes) = (&self.inner.pool.endpoints, self.inner.pool.watch());
         loop {

@@ -69,6 +69,7 @@ impl ClientError {
     }
 
     /// Returns the text of the error without the list of endpoints.
+    #[doc(hidden)]
     pub fn brief(&self) -> String {
         let (what, details) = match self {
             ClientError::Invalid(why) => return why.clone(),

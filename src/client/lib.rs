@@ -33,16 +33,20 @@
 //!
 //! The front page of the crate `kvraft` has an example.
 
+#![warn(missing_docs)]
+
 mod batch;
 mod call;
 mod connect;
 mod error;
+mod options;
 mod pool;
 mod session;
 mod transfer;
 mod wire;
 mod witnessed;
 
+#[doc(hidden)]
 pub mod load_generator;
 
 #[cfg(test)]
@@ -59,51 +63,28 @@ use tokio::time::{Instant, timeout_at};
 use call::Attempts;
 use kvraft_kv::limits::{RequestLimits, ValidationError};
 use kvraft_kv::{Command, SessionId, SessionStamp};
-use kvraft_net::login::Login;
-use kvraft_protocol::{KeyValueClient, Request, Response};
+use kvraft_protocol::{Request, Response};
 use pool::{EndpointChoice, Pool};
 use session::Session;
 
 pub use bytes::Bytes;
-
 pub use error::{Cause, CauseKind, ClientError, EndpointState, EndpointStatus, FailureDetails};
-pub use kvraft_kv::auth::AuthError;
-pub use kvraft_kv::prefix_end;
-
 pub use kvraft_config::{Address, PeerEndpoint};
-pub use kvraft_kv::{
-    Answer, Expected, KeyValue, Operation, OperationResult, Outcome, Query, RangeRequest, Refusal,
-};
-pub use kvraft_protocol::Consistency;
-pub use kvraft_rpc::client_messages::Hello;
+pub use kvraft_kv::Refusal;
+pub use kvraft_kv::auth::AuthError;
+pub use kvraft_net::login::Login;
+pub use kvraft_net::tls::Credentials;
+pub use kvraft_protocol::{Consistency, KeyValueClient};
 pub use kvraft_types::{NodeId, Revision};
+pub use options::Options;
 
-/// Options of a client.
-#[derive(Clone, Debug)]
-pub struct Options {
-    /// Time limit for a call with all its attempts.
-    pub timeout: Duration,
-    /// Time limit for the first attempt of a call. It doubles after each attempt that times out.
-    /// If the leader reports that it needs longer, it gets the rest of the call's time. A request
-    /// gets two more seconds for each MiB, and an answer that is arriving gets the time that it
-    /// needs.
-    pub attempt_timeout: Duration,
-    /// Time limit for [`Client::connect`].
-    pub connect_timeout: Duration,
-    /// Maximum number of calls in flight. Further calls wait.
-    pub max_in_flight: usize,
-}
-
-impl Default for Options {
-    fn default() -> Options {
-        Options {
-            timeout: Duration::from_secs(5),
-            attempt_timeout: Duration::from_secs(1),
-            connect_timeout: Duration::from_secs(2),
-            max_in_flight: 256,
-        }
-    }
-}
+#[doc(hidden)]
+pub use kvraft_kv::{
+    Answer, Expected, KeyValue, Operation, OperationResult, Outcome, Query, RangeRequest,
+    prefix_end,
+};
+#[doc(hidden)]
+pub use kvraft_rpc::client_messages::Hello;
 
 /// Client of a cluster. See the [module](self).
 #[derive(Clone)]
@@ -135,6 +116,7 @@ impl Drop for ClientState {
 
 /// Result of a put.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct PutResponse {
     /// Revision of the store right after the put.
     pub revision: Revision,
@@ -144,6 +126,7 @@ pub struct PutResponse {
 
 /// Result of a delete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(hidden)]
 pub struct DeleteResponse {
     /// Revision of the store right after the deletion.
     pub revision: Revision,
@@ -153,6 +136,7 @@ pub struct DeleteResponse {
 
 /// Result of a compare-and-swap.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[doc(hidden)]
 pub enum CasResponse {
     /// The key was as expected, and the value was written.
     Swapped { revision: Revision },
@@ -162,6 +146,7 @@ pub enum CasResponse {
 
 /// Result of a get.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[doc(hidden)]
 pub struct GetResponse {
     /// Revision of the store at the time of the read.
     pub revision: Revision,
@@ -173,6 +158,7 @@ pub struct GetResponse {
 
 /// Range of keys, and the parts of it that are wanted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[doc(hidden)]
 pub struct Range {
     /// Inclusive. Empty: from the first key.
     pub start: Bytes,
@@ -195,6 +181,7 @@ impl Range {
 
 /// Result of a range.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[doc(hidden)]
 pub struct RangeResponse {
     /// Node that got the request.
     pub node: Option<NodeId>,
@@ -219,6 +206,7 @@ impl Client {
     }
 
     /// Deletes `key`.
+    #[doc(hidden)]
     pub async fn delete(&self, key: impl Into<Bytes>) -> Result<DeleteResponse, ClientError> {
         let outcome = self.write(Operation::Delete { key: key.into() }).await?;
         let existed = matches!(outcome.effect, OperationResult::Deleted { existed: true });
@@ -226,6 +214,7 @@ impl Client {
     }
 
     /// Sets `key` to `value` if it is as `expected`.
+    #[doc(hidden)]
     pub async fn compare_and_swap(
         &self,
         key: impl Into<Bytes>,
@@ -242,6 +231,7 @@ impl Client {
     }
 
     /// Reads `key`.
+    #[doc(hidden)]
     pub async fn get(
         &self,
         key: impl Into<Bytes>,
@@ -254,6 +244,7 @@ impl Client {
 
     /// Reads the keys of `range`, as many as fit into one answer. The answer's `more` is set if
     /// there are others.
+    #[doc(hidden)]
     pub async fn range(
         &self,
         range: Range,
@@ -269,22 +260,26 @@ impl Client {
 
     /// Returns the last description that each endpoint sent of itself. Omits endpoints that never
     /// answered.
+    #[doc(hidden)]
     pub fn hellos(&self) -> Vec<Hello> {
         self.inner.pool.endpoints.iter().filter_map(|endpoint| endpoint.hello()).collect()
     }
 
     /// Returns the state of each endpoint.
+    #[doc(hidden)]
     pub fn endpoints(&self) -> Vec<EndpointStatus> {
         self.inner.pool.statuses()
     }
 
     /// Returns the leader, if the client knows one.
+    #[doc(hidden)]
     pub fn leader(&self) -> Option<NodeId> {
         self.inner.pool.leader()
     }
 
     /// Queries the state machine, and also returns the node that answered. If the result does not
     /// fit into one answer, the answer's `more` is set and the rest is left for the next query.
+    #[doc(hidden)]
     pub async fn query(
         &self,
         query: &Query,
@@ -321,6 +316,7 @@ impl Client {
 
     /// Executes any write that a client may make, once. The outcome's effect always belongs to
     /// `operation`.
+    #[doc(hidden)]
     pub async fn write(&self, operation: Operation) -> Result<Outcome, ClientError> {
         let mut command = Command { session: None, operation };
         command.validate_for(self.limits()).map_err(invalid)?;

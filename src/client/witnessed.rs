@@ -38,6 +38,7 @@ const SESSION_IDLE_TIME: Duration = Duration::from_secs(2);
 impl Client {
     /// Assumes that nodes may lie, whatever they say. Otherwise the client learns it from the first
     /// honest node that answers, and a faster liar could deceive it until then.
+    #[doc(hidden)]
     pub fn expect_liars(&self) {
         self.inner.pool.expect_liars();
     }
@@ -53,7 +54,7 @@ impl Client {
         let signed = self.inner.session.borrow().as_ref().map(|it| it.encode(&command));
         let request = Request::Write { command: signed.expect("a stamp has a session") };
         let agreed = self.agreed_result(request, &mut attempts).await?;
-        let in_doubt = |why: String| Err(attempts.in_doubt(&self.inner.pool, why));
+        let in_doubt = |why: String| Err(attempts.in_doubt(&self.inner.pool, why.into()));
         let outcome = match Outcome::decode(&agreed) {
             Ok(outcome) => outcome,
             Err(error) => return in_doubt(error.to_string()),
@@ -62,11 +63,11 @@ impl Client {
             OperationResult::Refused(why @ (Refusal::SessionExpired | Refusal::StaleSequence)) => {
                 let session = Session::open_signed(self.witnessed_index(&attempts).await?);
                 self.inner.session.replace(Some(session));
-                in_doubt((*why).into())
+                in_doubt(why.to_string())
             }
             OperationResult::Refused(why) => Err(ClientError::Refused((*why).into())),
             effect if matches_operation(effect, &command.operation) => Ok(outcome),
-            _ => in_doubt("the response is for another operation".into()),
+            _ => in_doubt("the response is for another operation".to_owned()),
         }
     }
 

@@ -38,6 +38,7 @@ const LOGIN_TIMEOUT: Duration = Duration::from_secs(3);
 /// Response that has only a header, as all responses to changes do.
 type Done = pb::AuthEnableResponse;
 
+#[doc(hidden)]
 impl Client {
     /// Returns the client's token, which is empty without a login. Logs in if necessary.
     pub(super) async fn token(

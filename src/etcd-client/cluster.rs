@@ -10,6 +10,7 @@ const REMOVE: Method = Method::write("/etcdserverpb.Cluster/MemberRemove");
 const UPDATE: Method = Method::write("/etcdserverpb.Cluster/MemberUpdate");
 const PROMOTE: Method = Method::write("/etcdserverpb.Cluster/MemberPromote");
 
+#[doc(hidden)]
 impl Client {
     /// Returns all members, sorted by ID. Unless `linearizable` is set, the list may be out of
     /// date.

@@ -63,6 +63,7 @@ impl Client {
         Ok(answer.kv.unwrap_or_default())
     }
 
+    /// Gives up the leadership, so that the next candidate leads.
     pub async fn resign(&self, leadership: &Leadership) -> Result<(), Error> {
         let request = election::ResignRequest { leader: Some(leadership.0.clone()) };
         self.call::<_, election::ResignResponse>(RESIGN, request).await.map(drop)
@@ -82,7 +83,12 @@ pub enum ElectionEvent {
     Leader(KeyValue),
     /// The connection broke, and the observer looks for another endpoint. It does not report
     /// leaders that come and go in the meantime.
-    Interrupted { endpoint: String, why: String },
+    Interrupted {
+        /// Endpoint that was lost, as `host:port`.
+        endpoint: String,
+        /// Reason for people.
+        why: String,
+    },
 }
 
 /// Observer of an election, which survives broken connections.

@@ -18,6 +18,7 @@ use kvraft_protocol::etcd::ANOTHER_CLUSTER;
 /// Reason why a call failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Error {
+    /// Whether the request may have taken effect.
     pub kind: Kind,
     /// Endpoint of the last attempt, as `host:port`.
     pub endpoint: String,
@@ -32,6 +33,7 @@ pub struct Error {
 
 /// Reason why [`Client::connect`](super::Client::connect) failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum ConnectError {
     /// An endpoint is malformed, or there are none or too many.
     #[error("{0}")]

@@ -49,6 +49,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Reason why a lease is lost.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum LeaseLost {
     /// The server reports that the lease does not exist.
     Gone,

@@ -23,10 +23,12 @@ impl Client {
         self.call(method, request).await
     }
 
+    /// Sets a key, which may be attached to a lease.
     pub async fn put(&self, request: pb::PutRequest) -> Result<pb::PutResponse, Error> {
         self.call(PUT, request).await
     }
 
+    /// Deletes a key or a range of keys.
     pub async fn delete_range(
         &self,
         request: pb::DeleteRangeRequest,
@@ -42,6 +44,7 @@ impl Client {
     }
 
     /// Discards the history before a revision.
+    #[doc(hidden)]
     pub async fn compact(
         &self,
         request: pb::CompactionRequest,

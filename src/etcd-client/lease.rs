@@ -19,6 +19,7 @@ const LEASES: Method = Method::read("/etcdserverpb.Lease/LeaseLeases");
 /// Lease that was granted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GrantedLease {
+    /// ID with which a put attaches a key.
     pub id: LeaseId,
     /// Duration in whole seconds. The server may grant more than was requested.
     pub ttl: Duration,
@@ -28,9 +29,11 @@ pub struct GrantedLease {
 
 /// Remaining time of a lease.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct TimeToLive {
     /// Whole seconds, rounded down.
     pub ttl: Duration,
+    /// Time for which the lease was granted.
     pub granted: Duration,
     /// Keys of the lease, if they were requested.
     pub keys: Vec<Bytes>,
@@ -68,6 +71,7 @@ impl Client {
     ///
     /// A member lists its leases without asking the leader, so a linearizable read on the same
     /// member comes first. A member also catches up before it denies that read.
+    #[doc(hidden)]
     pub async fn current_leases(&self) -> Result<Vec<LeaseId>, Error> {
         let key = Bytes::from_static(b"health");
         let read = self.range(pb::RangeRequest { key, count_only: true, ..Default::default() });

@@ -19,12 +19,14 @@
 //!
 //! Calls share one connection for each endpoint and do not wait for each other, so any number of
 //! tasks can make calls at the same time. Requests and answers are etcd's own messages
-//! ([`kvraft_schema::pb`]).
+//! ([`pb`]).
 //!
 //! # Caveats
 //! A client is not `Send`: it lives on one thread, inside a tokio `LocalSet`.
 //!
 //! The front page of the crate `kvraft` has an example.
+
+#![warn(missing_docs)]
 
 mod auth;
 mod call;
@@ -61,25 +63,27 @@ mod watch;
 use std::rc::Rc;
 use std::time::Duration;
 
-use kvraft_net::login::Login;
-use kvraft_net::tls::Credentials;
 use kvraft_protocol::etcd::signed;
 use kvraft_types::ClusterId;
 use pool::{EndpointChannel, MAX_ENDPOINTS, Pool};
 
 pub use election::{ElectionEvent, Leadership, Observer};
 pub use error::{ConnectError, Error, Kind};
+#[doc(hidden)]
 pub use identify::is_etcd;
 pub use keep_alive::{KeepAlive, LeaseLost};
 pub use lease::{GrantedLease, TimeToLive};
+#[doc(hidden)]
 pub use reason::Reason;
-pub use watch::{
-    Event, WatchError, WatchOptions, WatchResponse, Watcher, event_revision, is_delete, unfiltered,
-};
+pub use watch::{Event, WatchError, WatchOptions, WatchResponse, Watcher, is_delete};
+#[doc(hidden)]
+pub use watch::{event_revision, unfiltered};
 
 pub use tonic::Code;
 
+#[doc(hidden)]
 pub use kvraft_schema::pb::authpb::Permission;
+#[doc(hidden)]
 pub use kvraft_schema::pb::authpb::permission::Type as PermissionType;
 /// etcd's messages.
 pub use kvraft_schema::pb::etcdserverpb as pb;
@@ -87,8 +91,10 @@ pub use kvraft_schema::pb::mvccpb::KeyValue;
 
 pub use bytes::Bytes;
 pub use kvraft_kv::auth::AuthError;
-pub use kvraft_protocol::Consistency;
+pub use kvraft_net::login::Login;
+pub use kvraft_net::tls::Credentials;
 pub(crate) use kvraft_protocol::etcd::revision;
+pub use kvraft_protocol::{Consistency, KeyValueClient};
 pub use kvraft_types::{LeaseId, Revision};
 
 /// Options of a client.
@@ -103,6 +109,20 @@ pub struct Options {
 impl Default for Options {
     fn default() -> Options {
         Options { timeout: Duration::from_secs(5), attempt_timeout: Duration::from_secs(1) }
+    }
+}
+
+impl Options {
+    /// Sets [`Options::timeout`].
+    #[must_use]
+    pub fn with_timeout(self, timeout: Duration) -> Options {
+        Options { timeout, ..self }
+    }
+
+    /// Sets [`Options::attempt_timeout`].
+    #[must_use]
+    pub fn with_attempt_timeout(self, attempt_timeout: Duration) -> Options {
+        Options { attempt_timeout, ..self }
     }
 }
 
@@ -163,12 +183,14 @@ impl Client {
     /// Makes nodes of other clusters refuse the calls of this client, and of all that share its
     /// connections. Another cluster may have taken the port of a node that is down. A real etcd
     /// does not check this.
+    #[doc(hidden)]
     pub fn expect_cluster(&self, cluster: ClusterId) {
         self.pool.endpoints.iter().for_each(|it| it.expected_cluster.set(Some(cluster)));
     }
 
     /// Returns one client for each endpoint, which uses only that endpoint. All share this client's
     /// connections.
+    #[doc(hidden)]
     pub fn each(&self) -> Vec<Client> {
         let one = |channel: &Rc<EndpointChannel>| Client {
             pool: Rc::new(Pool::new(vec![channel.clone()])),
@@ -190,6 +212,7 @@ impl Client {
     }
 
     /// Returns the endpoint for the next call, as `host:port`.
+    #[doc(hidden)]
     pub fn endpoint(&self) -> &str {
         &self.pool.pick().name
     }

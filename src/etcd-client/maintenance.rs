@@ -16,6 +16,7 @@ const HASH_KV: Method = Method::read("/etcdserverpb.Maintenance/HashKV");
 const MOVE_LEADER: Method = Method::write("/etcdserverpb.Maintenance/MoveLeader");
 const SNAPSHOT: Method = Method::read("/etcdserverpb.Maintenance/Snapshot");
 
+#[doc(hidden)]
 impl Client {
     /// Returns the member's status. Works without a leader.
     pub async fn status(&self) -> Result<pb::StatusResponse, Error> {

@@ -46,6 +46,7 @@ const MIN_BACKOFF: Duration = Duration::from_millis(20);
 pub struct WatchOptions {
     /// Start of the range. With [`range_end`](WatchOptions::range_end), in etcd's notation.
     pub key: Bytes,
+    /// End of the range, exclusive. Empty: only `key`.
     pub range_end: Bytes,
     /// First revision to deliver. `None`: begin with the next change.
     pub start: Option<Revision>,
@@ -57,6 +58,44 @@ pub struct WatchOptions {
     pub filters: Vec<pb::watch_create_request::FilterType>,
 }
 
+impl WatchOptions {
+    /// Sets [`WatchOptions::key`].
+    #[must_use]
+    pub fn with_key(self, key: Bytes) -> WatchOptions {
+        WatchOptions { key, ..self }
+    }
+
+    /// Sets [`WatchOptions::range_end`].
+    #[must_use]
+    pub fn with_range_end(self, range_end: Bytes) -> WatchOptions {
+        WatchOptions { range_end, ..self }
+    }
+
+    /// Sets [`WatchOptions::start`].
+    #[must_use]
+    pub fn with_start(self, start: Option<Revision>) -> WatchOptions {
+        WatchOptions { start, ..self }
+    }
+
+    /// Sets [`WatchOptions::prev_kv`].
+    #[must_use]
+    pub fn with_prev_kv(self, prev_kv: bool) -> WatchOptions {
+        WatchOptions { prev_kv, ..self }
+    }
+
+    /// Sets [`WatchOptions::progress`].
+    #[must_use]
+    pub fn with_progress(self, progress: bool) -> WatchOptions {
+        WatchOptions { progress, ..self }
+    }
+
+    /// Sets [`WatchOptions::filters`].
+    #[must_use]
+    pub fn with_filters(self, filters: Vec<pb::watch_create_request::FilterType>) -> WatchOptions {
+        WatchOptions { filters, ..self }
+    }
+}
+
 /// Change of a key. [`is_delete`] tells deletions from puts.
 pub type Event = kvraft_schema::pb::mvccpb::Event;
 
@@ -64,28 +103,49 @@ pub type Event = kvraft_schema::pb::mvccpb::Event;
 #[derive(Clone, Debug, PartialEq)]
 pub enum WatchResponse {
     /// The watch is established. It will deliver everything from this revision on.
-    Standing { from: Revision, endpoint: String },
+    Standing {
+        /// First revision that can be delivered.
+        from: Revision,
+        /// Endpoint that serves the watch, as `host:port`.
+        endpoint: String,
+    },
     /// All events of the watch in one or more whole revisions.
-    Events { revision: Revision, events: Vec<Event> },
+    Events {
+        /// Revision of the store at the time of the message.
+        revision: Revision,
+        /// The changes, in order.
+        events: Vec<Event>,
+    },
     /// Everything up to this revision was delivered.
     Progress(Revision),
     /// The connection broke, and the watch looks for another endpoint.
-    Interrupted { endpoint: String, why: String },
+    Interrupted {
+        /// Endpoint that was lost, as `host:port`.
+        endpoint: String,
+        /// Reason for people.
+        why: String,
+    },
 }
 
 /// Reason why a watch has ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum WatchError {
     /// The next changes are compacted. The remaining history begins at `compacted`.
     Compacted {
+        /// Next revision that the watch had to deliver.
         wanted: Revision,
+        /// Oldest revision that is left.
         compacted: Revision,
     },
     /// The server ended the watch.
     Canceled {
+        /// Endpoint of that server, as `host:port`.
         endpoint: String,
+        /// The server's text.
         reason: String,
     },
+    /// The call itself has failed.
     Failed(Error),
 }
 
@@ -150,7 +210,6 @@ impl Client {
 }
 
 /// Makes a watcher pass on events that a correct server would not have sent, for a checker.
-#[doc(hidden)]
 pub fn unfiltered(mut watcher: Watcher) -> Watcher {
     watcher.cursor.keeps_repeats = true;
     watcher

@@ -106,7 +106,6 @@ impl Connections {
     }
 
     /// Asks all connections to close.
-    #[doc(hidden)]
     pub fn close_all(&self) {
         lock(&self.0).open.values().for_each(|slot| slot.eviction.notify_one());
     }
@@ -116,13 +115,11 @@ impl Connections {
     }
 
     /// Changes the limit for new connections.
-    #[doc(hidden)]
     pub fn set_limit(&self, limit: usize) {
         lock(&self.0).limit = limit;
     }
 
     /// True if a new connection would be turned away.
-    #[doc(hidden)]
     pub fn is_refusing(&self) -> bool {
         let table = lock(&self.0);
         table.is_full() && table.eviction_candidate().is_none()

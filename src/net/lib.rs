@@ -6,6 +6,7 @@ pub mod carry;
 pub mod connection_limit;
 pub mod http_client;
 pub mod local_users;
+#[warn(missing_docs)]
 pub mod login;
 pub mod memory_budget;
 pub mod pacer;

@@ -31,11 +31,13 @@ struct Tokens {
 }
 
 impl Login {
+    /// Creates a login. Only a request checks the password.
     pub fn new(user: impl Into<String>, password: impl Into<String>) -> Login {
         let (user, password) = (user.into(), password.into());
         Login(Arc::new(LoginState { user, password, tokens: Mutex::default() }))
     }
 
+    /// Returns the user's name.
     pub fn user(&self) -> &str {
         &self.0.user
     }

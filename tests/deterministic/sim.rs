@@ -56,16 +56,22 @@ fn runs_with_random_faults_violate_no_property() {
     assert!(sizes.into_iter().eq(1..=7));
     let is_rare = runs_with.iter().any(|runs| *runs < 3);
     assert!(!is_rare, "of 100 runs, {runs_with:?} have {COMBINATIONS:?}");
-    // Short runs rarely produce a torn tail or keep a disk full for long enough. `make soak` covers
-    // those.
+    // Short runs rarely produce a torn tail, send a damaged snapshot or keep a disk full for long
+    // enough. `make soak` covers those.
     let is_exempt = |seen: &CoverageEvent| {
-        matches!(seen, CoverageEvent::TornTail | CoverageEvent::NoSpace | CoverageEvent::Dropped)
+        matches!(
+            seen,
+            CoverageEvent::TornTail
+                | CoverageEvent::NoSpace
+                | CoverageEvent::Dropped
+                | CoverageEvent::SnapshotRejected
+        )
     };
     let never: Vec<_> =
         coverage.iter().filter(|(seen, count)| *count == 0 && !is_exempt(seen)).collect();
     assert!(never.is_empty(), "the runs did not cover {never:?}");
     for subject in ["etcd's API", "leases", "watch", "progress"] {
-        let rows = kvraft_sim::coverage::rows(&coverage).filter(|(it, _)| it.contains(subject));
+        let rows = coverage.rows().filter(|(it, _)| it.contains(subject));
         assert!(rows.map(|(_, count)| count).min() > Some(20), "too few of {subject}");
     }
 }
@@ -235,7 +241,7 @@ fn clusters_of_one_and_two_nodes_survive_damaged_disks() {
             assert_eq!(report.broken, None, "seed {seed} with {nodes} nodes");
             coverage += &report.coverage;
         }
-        let mut rows = kvraft_sim::coverage::rows(&coverage);
+        let mut rows = coverage.rows();
         assert!(rows.any(|(words, count)| words.contains("snapshots replaced") && count > 0));
         assert!(coverage.of(CoverageEvent::FullDisk) > 0);
         assert_eq!(coverage.of(CoverageEvent::Repaired) > 0, nodes == 2);
@@ -300,7 +306,7 @@ fn a_failure_is_shrunk() {
     let rule = |report: &Report| report.broken.as_ref().map(|(broken, _)| broken.rule.name);
     let first = rule(&kvraft_sim::run_schedule(schedule.clone(), false));
     let (small, report) =
-        kvraft_sim::shrink(schedule.clone(), &mut |_| {}).expect("it fails again");
+        kvraft_sim::shrink(Algorithm::Raft, schedule.clone(), &mut |_| {}).expect("it fails again");
     assert_eq!(rule(&report), first, "the same property must be violated");
     assert!(small.faults.len() < schedule.faults.len(), "{} faults", small.faults.len());
     assert!(report.story.last().is_some_and(|line| line.contains('✗')), "the story ends there");

@@ -88,8 +88,10 @@
 //! A line has at most [`MAX_LINE`] bytes and a history at most [`MAX_OPERATIONS`] operations.
 
 mod call;
+#[doc(hidden)]
 mod count;
 mod edn;
+#[doc(hidden)]
 mod event;
 mod jepsen;
 mod kubernetes_lines;
@@ -97,7 +99,9 @@ pub(crate) mod log;
 #[doc(hidden)]
 pub mod message;
 mod reader;
+#[doc(hidden)]
 mod steps;
+#[doc(hidden)]
 mod types;
 
 pub use reader::BadLine;

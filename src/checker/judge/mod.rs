@@ -40,6 +40,7 @@ pub use crate::property::Property;
 
 /// Violation of a property.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Violation {
     /// Property that does not hold.
     pub property: Property,
@@ -50,8 +51,16 @@ pub struct Violation {
     pub story: Explanation,
 }
 
+impl Violation {
+    #[doc(hidden)]
+    pub fn new(property: Property, part: Vec<usize>, story: Explanation) -> Violation {
+        Violation { property, part, story }
+    }
+}
+
 /// Reason why there is no verdict.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum UnknownReason {
     /// The search needed more steps or more memory than allowed.
     Steps,

@@ -2,7 +2,7 @@
 
 use super::read;
 use crate::generate::{GeneratorOptions, generate};
-use crate::history::{Event, Found, MAX_LINE, Outcome, Reader};
+use crate::history::{Event, Found, History, MAX_LINE, Outcome, Reader};
 
 const BEGIN: &str = r#"{"process":1,"type":"invoke","f":"write","key":"k","value":"a","time":5}"#;
 
@@ -55,7 +55,9 @@ fn histories_of_other_tools_are_read() {
            {"process":0,"type":"invoke","f":"cas","value":[3,4],"index":5}
            {"process":0,"type":"info","f":"cas","value":[3,4],"error":["timeout"],"index":6}"#,
     );
-    assert_eq!(json, ours);
+    let ours = ours.unwrap();
+    let is_ours = |it: History| it.keys == ours.keys && it.operations == ours.operations;
+    assert!(is_ours(json.unwrap()));
     let edn = read(
         r#"[{:process 0, :type :invoke, :f :write, :value 3, :index 0}
             {:process 1, :type :invoke, :f :read, :value nil, :index 1}
@@ -65,7 +67,7 @@ fn histories_of_other_tools_are_read() {
             #jepsen.history.Op{:process 0, :type :invoke, :f :cas, :value [3 4]}
             #jepsen.history.Op{:process 0, :type :info, :f :cas, :value [3 4], :error :timeout}]"#,
     );
-    assert_eq!(edn, ours);
+    assert!(is_ours(edn.unwrap()));
     let several = read(
         r#"{:process 0, :type :invoke, :f :write, :value [7 3]}
            {:process 1, :type :invoke, :f :cas, :value [8 [3 4]]}

@@ -10,7 +10,6 @@ use crate::common::connection::{self, ConnectOptions};
 use crate::common::job::{Job, Needs};
 use crate::failure::CommandResult;
 use crate::output::{self, Format, Progress};
-use kvraft_client::ClientError;
 use kvraft_kv::{Operation, Query, Refusal};
 use kvraft_protocol::Consistency;
 use kvraft_types::Revision;

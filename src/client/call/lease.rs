@@ -11,6 +11,7 @@ use kvraft_types::LeaseId;
 impl Client {
     /// Returns the remaining time of a lease, which only the leader knows, or `None` if the lease
     /// does not exist.
+    #[doc(hidden)]
     pub async fn lease(&self, id: LeaseId) -> Result<Option<LeaseStatus>, ClientError> {
         let mut attempts = Attempts::new(false);
         let _turn = self.acquire_permit(&attempts).await?;
@@ -30,6 +31,7 @@ impl Client {
 
     /// Returns a lease as stored in the state of any replica: with the time left at its last
     /// checkpoint, if there was one. Equal states return the same.
+    #[doc(hidden)]
     pub async fn stale_lease(&self, id: LeaseId) -> Result<Option<LeaseStatus>, ClientError> {
         let query = Query::Lease { id, keys: false, after: Bytes::new() };
         match self.query(&query, Consistency::Stale).await {

@@ -135,7 +135,7 @@ fn violation_json<'a>(
 fn reason(why: UnknownReason) -> &'static str {
     match why {
         UnknownReason::Steps => "steps",
-        UnknownReason::Stopped => "stopped",
+        _ => "stopped",
     }
 }
 
@@ -297,7 +297,7 @@ pub fn junit(name: &str, checked: &CheckResult<'_>) -> Report {
                         "no verdict: out of {}",
                         match why {
                             UnknownReason::Steps => "steps",
-                            UnknownReason::Stopped => "time",
+                            _ => "time",
                         }
                     ));
                     status

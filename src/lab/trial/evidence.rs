@@ -43,6 +43,7 @@ pub(crate) fn count_where(
             (count(|it| matches!(it.call, Call::Acquire(_))).max(messages.locks), "acquired locks")
         }
         Property::Watches => (succeeded().map(events).sum::<u64>().max(messages.events), "events"),
+        _ => (count(|_| true), "operations"),
     }
 }
 

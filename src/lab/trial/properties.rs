@@ -138,6 +138,7 @@ pub(crate) fn promise(property: Property) -> &'static str {
         Property::Leases => "keys lived as long as their lease",
         Property::Locks => "each had one holder at a time",
         Property::Watches => "each change arrived once, in order",
+        _ => "it held",
     }
 }
 
@@ -158,7 +159,7 @@ mod tests {
         ];
         let subjects = subjects.map(|(property, length, why)| {
             let story = Explanation { lines: Vec::new(), why: why.to_owned() };
-            let violation = Box::new(Violation { property, part: vec![0; length], story });
+            let violation = Box::new(Violation::new(property, vec![0; length], story));
             Subject { keys: vec![0], verdict: SubjectVerdict::Violated(violation) }
         });
         let lengths = |known: &BugMatches| {

@@ -91,7 +91,6 @@ impl Acceptor {
     }
 
     /// Returns an acceptor for the same port on another thread. Both count their refusals together.
-    #[doc(hidden)]
     pub fn for_another_thread(&self) -> Acceptor {
         let refused = Arc::clone(&self.refused);
         Acceptor { tls: self.tls.clone(), pacer: Pacer::new(), refused, ..*self }
@@ -174,7 +173,6 @@ impl Acceptor {
 }
 
 /// Returns an acceptor that chooses HTTP/2 if a client offers both versions, as most servers do.
-#[doc(hidden)]
 pub fn preferring_http2(tls: ServerTls) -> Acceptor {
     Acceptor { alpn: &[b"h2", b"http/1.1"], ..Acceptor::new(Protocol::Grpc, Some(tls)) }
 }

@@ -94,24 +94,29 @@ impl Credentials {
     /// Accepts as a peer any certificate for the peer's host, even without a
     /// [`PeerName`](super::PeerName). Standalone nodes get their certificates before their cluster
     /// has an id.
+    #[doc(hidden)]
     pub fn name_peers_by_host(&self) {
         self.lock().names_peers_by_host = true;
     }
 
+    #[doc(hidden)]
     pub fn names_peers_by_host(&self) -> bool {
         self.lock().names_peers_by_host
     }
 
+    #[doc(hidden)]
     pub fn files(&self) -> TlsFiles {
         self.lock().files.clone()
     }
 
     /// Describes this program's certificate.
+    #[doc(hidden)]
     pub fn certificate(&self) -> Option<CertificateInfo> {
         Some(self.snapshot().identity?.info.clone())
     }
 
     /// Describes the trusted authorities.
+    #[doc(hidden)]
     pub fn authorities(&self) -> Vec<CertificateInfo> {
         self.snapshot().trust.authorities.clone()
     }
@@ -123,16 +128,19 @@ impl Credentials {
     }
 
     /// True if the files cannot be used, so that their earlier contents still apply.
+    #[doc(hidden)]
     pub fn is_outdated(&self) -> bool {
         self.lock().problem.is_some()
     }
 
     /// Logs this program's certificate, and a warning if others will refuse it.
+    #[doc(hidden)]
     pub fn log_certificate(&self) {
         self.snapshot().log_certificate();
     }
 
     /// Rejects the certificates of open connections when they become invalid. Runs forever.
+    #[doc(hidden)]
     pub async fn monitor(self) {
         loop {
             tokio::time::sleep(MONITOR_INTERVAL).await;
@@ -149,6 +157,7 @@ impl Credentials {
 
     /// Starts TLS on a new connection to `host`, a name or an IP address. Has no timeout of its
     /// own. The server may still refuse this program's certificate, which fails the first read.
+    #[doc(hidden)]
     pub async fn connect(
         &self,
         socket: TcpStream,
@@ -194,14 +203,12 @@ impl Credentials {
 }
 
 /// Makes these the credentials of the standalone node at `host`.
-#[doc(hidden)]
 pub fn use_for_host(credentials: &Credentials, host: &HostPort) {
     credentials.name_peers_by_host();
     credentials.lock().own_host = Some(host.clone());
 }
 
 /// Checks that a node can both serve and connect. The error completes "the certificate …".
-#[doc(hidden)]
 pub fn check_usages(credentials: &Credentials) -> Result<(), String> {
     credentials.snapshot().identity.map_or(Ok(()), |identity| identity.check_usages())
 }

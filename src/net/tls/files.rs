@@ -16,12 +16,16 @@ const MAX_FILE_BYTES: u64 = 4 << 20;
 /// Error for a file that cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}: {why}", path.display())]
+#[non_exhaustive]
 pub struct TlsError {
+    /// The file.
     pub path: PathBuf,
+    /// What is wrong with it.
     pub why: String,
 }
 
 impl TlsError {
+    #[doc(hidden)]
     pub fn new(path: &Path, why: impl ToString) -> TlsError {
         TlsError { path: path.to_owned(), why: why.to_string() }
     }
@@ -41,10 +45,14 @@ pub(super) type FileStamps = Vec<Option<(u64, u64, i64, i64)>>;
 
 impl TlsFiles {
     /// Names of the files in a directory, the same as in a Kubernetes secret.
+    #[doc(hidden)]
     pub const CA: &str = "ca.crt";
+    #[doc(hidden)]
     pub const CERTIFICATE: &str = "tls.crt";
+    #[doc(hidden)]
     pub const KEY: &str = "tls.key";
 
+    /// Returns the paths of `ca.crt`, `tls.crt` and `tls.key` in `directory`.
     pub fn in_directory(directory: &Path) -> TlsFiles {
         let identity = (directory.join(TlsFiles::CERTIFICATE), directory.join(TlsFiles::KEY));
         TlsFiles { ca: directory.join(TlsFiles::CA), identity: Some(identity) }
@@ -119,7 +127,6 @@ fn read_items<T: PemObject>(
 }
 
 /// Reads a small text file that contains a `what`.
-#[doc(hidden)]
 pub fn read_text(path: &Path, what: &str) -> Result<String, TlsError> {
     let unreadable = |error| TlsError::new(path, format!("cannot read the {what}: {error}"));
     kvraft_text::decode(&read(path).map_err(unreadable)?).map_err(|why| TlsError::new(path, why))

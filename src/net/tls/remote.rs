@@ -100,7 +100,6 @@ impl RemoteCertificates {
 
 /// Other end of a connection.
 #[derive(Clone, Debug, Default)]
-#[doc(hidden)]
 pub struct Remote {
     /// Address, for the audit log.
     pub address: String,

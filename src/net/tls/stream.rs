@@ -52,7 +52,6 @@ impl MaybeTlsStream {
     }
 
     /// Makes the current thread's runtime wait for the socket, instead of the one that has so far.
-    #[doc(hidden)]
     pub fn move_to_this_thread(&mut self) -> io::Result<()> {
         let socket = match &mut self.inner {
             Inner::Plain(socket) => socket,
@@ -190,7 +189,6 @@ impl Protocol {
 }
 
 /// Returns the message of Cap'n Proto that ends a connection.
-#[doc(hidden)]
 pub fn native_refusal(reason: &str) -> Vec<u8> {
     let mut message = capnp::message::Builder::new_default();
     let root = message.init_root::<capnp_rpc::rpc_capnp::message::Builder>();
@@ -200,7 +198,6 @@ pub fn native_refusal(reason: &str) -> Vec<u8> {
 
 /// True if a connection with these first bytes uses Cap'n Proto. Its first message has one segment,
 /// which is encoded as zero. HTTP begins with a letter.
-#[doc(hidden)]
 pub fn is_native(first_bytes: &[u8]) -> bool {
     first_bytes.first() == Some(&0)
 }

@@ -214,35 +214,51 @@ pub enum OperationResult {
 
 /// Reason why a command in the log was not applied; the same on every replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
+#[non_exhaustive]
 pub enum Refusal {
+    /// The command needs a newer state machine than the cluster runs.
     #[error("the cluster does not support the command's version")]
     UnknownVersion,
+    /// The command cannot be decoded.
     #[error("the command cannot be decoded")]
     Malformed,
+    /// The session is gone, so the result of an earlier attempt is unknown.
     #[error("the client's session has expired; an earlier attempt may have taken effect")]
     SessionExpired,
+    /// The session has too many writes whose results the client has not acknowledged.
     #[error("too many unacknowledged writes in one session")]
     SessionFull,
+    /// The client has acknowledged the result of this write, so it was discarded.
     #[error("the client already acknowledged this result, so it was discarded")]
     StaleSequence,
+    /// The revision is no longer in the history.
     #[error("mvcc: required revision has been compacted")]
     Compacted,
+    /// The store has not reached the revision.
     #[error("mvcc: required revision is a future revision")]
     FutureRevision,
+    /// A put wants to keep the value or lease of a key that does not exist.
     #[error("key not found")]
     KeyNotFound,
+    /// The lease does not exist, or has ended.
     #[error("requested lease not found")]
     LeaseNotFound,
+    /// A lease with this ID exists.
     #[error("lease already exists")]
     LeaseExists,
+    /// The result of a transaction exceeds the size of an answer.
     #[error("the transaction would answer more than one answer may hold: ask for less at once")]
     ResultTooLarge,
+    /// A transaction would visit too many keys.
     #[error("the transaction would visit too many keys: compare, read or delete fewer at once")]
     TooMuchToVisit,
+    /// The quota is full.
     #[error("mvcc: database space exceeded")]
     NoSpace,
+    /// An alarm says that the replicas differ.
     #[error("corrupt cluster")]
     Corrupt,
+    /// There are too many alarms or members.
     #[error("there are too many alarms or members already")]
     TooMany,
 }

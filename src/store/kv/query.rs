@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::transaction::{RangeRequest, SortOrder, SortTarget};
+use super::transaction::RangeRequest;
 use super::{KeyValue, Refusal, Transaction, TransactionResult};
 use kvraft_types::{LeaseId, Revision};
 

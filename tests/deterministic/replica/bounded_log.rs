@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kvraft_kv::{Command, Operation};
 use kvraft_protocol::{AdminRequest, AdminResult, Request};
-use kvraft_sim::schedule::SimFaultKind;
+use kvraft_sim::schedule::SimFault;
 use kvraft_storage::LogStatus;
 use kvraft_types::NodeId;
 
@@ -125,7 +125,7 @@ fn only_a_follower_that_has_served_nothing_frees_its_keys_for_a_snapshot() -> Te
         world.write(200)?;
         let leader = world.leader()?;
         let late = NodeId(leader.0 % 3 + 1);
-        let split = world.fault(SimFaultKind::Split { group: [late].into() }, FOREVER)?;
+        let split = world.fault(SimFault::Split { group: [late].into() }, FOREVER)?;
         while log(&world, leader).first_index <= log(&world, late).last_index.next() {
             world.write(50)?;
         }

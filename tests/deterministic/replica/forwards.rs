@@ -6,7 +6,7 @@ use kvraft_consensus::Role;
 use kvraft_kv::Outcome;
 use kvraft_protocol::Response;
 use kvraft_replica::{Event, Replica};
-use kvraft_sim::schedule::{SimFaultKind, Target};
+use kvraft_sim::schedule::{SimFault, Target};
 use kvraft_types::{NodeId, Revision, Term};
 
 use crate::replica::clients::{TIMEOUT, put};
@@ -48,7 +48,7 @@ fn written(response: &Response) -> Result<Revision, String> {
 /// Lets the disk of `id` complete its operations in no time. Returns the index of that fault.
 fn instant_disk(world: &mut World, id: NodeId) -> TestResult<usize> {
     let (target, latency) = (Target::Node(id), Duration::ZERO..Duration::ZERO);
-    let fault = world.fault(SimFaultKind::SlowDisk { target, latency }, FOREVER)?;
+    let fault = world.fault(SimFault::SlowDisk { target, latency }, FOREVER)?;
     // An operation in progress still takes its time.
     world.idle(5 * MILLI)?;
     Ok(fault)
@@ -164,7 +164,7 @@ fn a_reelected_leader_that_did_not_restart_still_answers() -> TestResult {
     world.send(others[0], put(b"kept"), LONG)?;
     world.idle(Duration::ZERO)?;
     let pauses =
-        others.map(|id| world.fault(SimFaultKind::Pause { target: Target::Node(id) }, FOREVER));
+        others.map(|id| world.fault(SimFault::Pause { target: Target::Node(id) }, FOREVER));
     world.idle(Duration::from_millis(400))?;
     assert_ne!(world.status(leader).map(|status| status.consensus.role), Some(Role::Leader));
     pauses.into_iter().try_for_each(|pause| world.end_fault(pause?))?;

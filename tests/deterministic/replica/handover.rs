@@ -6,7 +6,7 @@ use kvraft_chaos::link::Policy;
 use kvraft_consensus::Consensus;
 use kvraft_protocol::{AdminRequest, AdminResult, Response};
 use kvraft_replica::Event;
-use kvraft_sim::schedule::{SimFaultKind, Target};
+use kvraft_sim::schedule::{SimFault, Target};
 use kvraft_types::NodeId;
 
 use crate::replica::clients::put;
@@ -19,7 +19,7 @@ use crate::replica::world::{FOREVER, MILLI, TestResult, World};
 const PROMPTLY: Duration = Duration::from_secs(5);
 
 fn around(world: &mut World, id: NodeId, policy: Policy) -> TestResult<usize> {
-    world.fault(SimFaultKind::NoiseAround { target: Target::Node(id), policy }, FOREVER)
+    world.fault(SimFault::NoiseAround { target: Target::Node(id), policy }, FOREVER)
 }
 
 fn loss(loss: f64) -> Policy {

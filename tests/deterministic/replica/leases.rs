@@ -6,7 +6,7 @@ use crate::replica::clients::TIMEOUT;
 use crate::replica::world::{FOREVER, MILLI, TestResult, World};
 use kvraft_kv::{Answer, Command, Operation, PutRequest, RequestOp, Transaction};
 use kvraft_protocol::{AdminRequest, LeaseRequest, Request, Response};
-use kvraft_sim::schedule::{SimFaultKind, Target};
+use kvraft_sim::schedule::{SimFault, Target};
 use kvraft_types::{LeaseId, NodeId};
 
 fn write(operation: Operation) -> Request {
@@ -42,7 +42,7 @@ fn the_expiry_of_a_lease_spares_a_new_one_with_its_id() -> TestResult {
     world.ask(leader, write(Operation::LeaseGrant { id, ttl: 1 }))?;
     world.idle(960 * MILLI)?;
     for target in world.ids().into_iter().map(Target::Node) {
-        world.fault(SimFaultKind::SlowDisk { target, latency: 50 * MILLI..51 * MILLI }, FOREVER)?;
+        world.fault(SimFault::SlowDisk { target, latency: 50 * MILLI..51 * MILLI }, FOREVER)?;
     }
     world.send(leader, write(Operation::LeaseRevoke { id }), TIMEOUT)?;
     world.send(leader, write(Operation::LeaseGrant { id, ttl: 60 }), TIMEOUT)?;
@@ -60,7 +60,7 @@ fn a_jump_of_the_clock_ends_no_lease() -> TestResult {
     let leader = world.leader()?;
     world.ask(leader, write(Operation::LeaseGrant { id: LeaseId(7), ttl: 2 }))?;
     let by = Duration::from_secs(5);
-    world.fault(SimFaultKind::Jump { target: Target::Leader, by }, Duration::ZERO)?;
+    world.fault(SimFault::Jump { target: Target::Leader, by }, Duration::ZERO)?;
     world.idle(1400 * MILLI)?;
     assert_eq!(leases(&world, leader), Some(1));
     Ok(())
@@ -196,8 +196,8 @@ fn a_resumed_leader_renews_no_lease_before_it_is_confirmed() -> TestResult {
     let grant = write(Operation::LeaseGrant { id: LeaseId(7), ttl: 2 });
     world.ask(old, grant)?;
     let target = Target::Node(old);
-    let pause = world.fault(SimFaultKind::Pause { target }, FOREVER)?;
-    let partition = world.fault(SimFaultKind::Isolate { target }, FOREVER)?;
+    let pause = world.fault(SimFault::Pause { target }, FOREVER)?;
+    let partition = world.fault(SimFault::Isolate { target }, FOREVER)?;
     world.idle(Duration::from_secs(1))?;
     world.send(old, keep_alive(7), TIMEOUT)?;
     world.end_fault(pause)?;

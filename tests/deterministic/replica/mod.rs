@@ -24,7 +24,7 @@ mod world;
 
 use kvraft_protocol::{AdminResult, RefusalReason, Response};
 use kvraft_sim::CoverageEvent;
-use kvraft_sim::schedule::{SimFaultKind, Target};
+use kvraft_sim::schedule::{SimFault, Target};
 use kvraft_types::NodeId;
 use world::{FOREVER, MILLI, TestResult, World};
 
@@ -131,7 +131,7 @@ fn a_full_disk_refuses_writes_and_recovers() -> TestResult {
     let mut world = World::new(1, 1)?;
     let put = |world: &mut World| world.ask_alone(clients::put(&[b'v'; 400]));
     assert!(matches!(put(&mut world), Response::Written(_)));
-    let full_disk = world.fault(SimFaultKind::FullDisk { target: Target::Leader }, FOREVER)?;
+    let full_disk = world.fault(SimFault::FullDisk { target: Target::Leader }, FOREVER)?;
     let mut written = 1;
     let refused = loop {
         match put(&mut world) {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kvraft_known_bugs::{EnabledBug, PeerBug};
 use kvraft_protocol::{AdminRequest, AdminResult, Response};
-use kvraft_sim::schedule::{OperatorRequest, SimFaultKind, Target};
+use kvraft_sim::schedule::{OperatorRequest, SimFault, Target};
 use kvraft_types::NodeId;
 
 use crate::replica::world::{FOREVER, MILLI, TestResult, World};
@@ -28,7 +28,7 @@ fn cluster(seed: u64, bugs: EnabledBug) -> TestResult<World> {
 }
 
 fn operate(world: &mut World, request: OperatorRequest) -> TestResult {
-    world.fault(SimFaultKind::Operator(request), MILLI)?;
+    world.fault(SimFault::Operator(request), MILLI)?;
     world.idle(3 * SECOND)
 }
 
@@ -44,7 +44,7 @@ fn replace_the_others(world: &mut World) -> TestResult {
 }
 
 fn isolate(world: &mut World, node: NodeId) -> TestResult<usize> {
-    world.fault(SimFaultKind::Isolate { target: Target::Node(node) }, FOREVER)
+    world.fault(SimFault::Isolate { target: Target::Node(node) }, FOREVER)
 }
 
 /// True if a write through `node` succeeds within a few seconds.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use kvraft_kv::{Command, Operation, OperationResult, Outcome, PutRequest, RequestOp, Transaction};
 use kvraft_protocol::{RefusalReason, Request, Response};
 use kvraft_replica::Replica;
-use kvraft_sim::schedule::{SimFaultKind, Target};
+use kvraft_sim::schedule::{SimFault, Target};
 use kvraft_types::{LogIndex, NodeId, Revision};
 
 use crate::replica::clients;
@@ -94,7 +94,7 @@ fn on_a_full_disk_nothing_is_swept() -> TestResult {
     }
     let now = world.status(alone).map(|status| status.revision).ok_or("it is up")?;
     assert!(is_compacted(&world.ask_alone(compact(now))));
-    let full_disk = world.fault(SimFaultKind::FullDisk { target: Target::Leader }, FOREVER)?;
+    let full_disk = world.fault(SimFault::FullDisk { target: Target::Leader }, FOREVER)?;
     // Each accepted write sweeps a little. In the end there is no space even for a small one.
     for size in [4000, 400, 40, 1] {
         let full = (0..60).any(|_| {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use kvraft_chaos::link::Policy;
 use kvraft_consensus::MembershipChange;
 use kvraft_protocol::AdminRequest;
-use kvraft_sim::schedule::{SimFaultKind, Target};
+use kvraft_sim::schedule::{SimFault, Target};
 use kvraft_types::NodeId;
 
 use crate::replica::world::{FOREVER, MILLI, TestResult, World};
@@ -33,7 +33,7 @@ impl World {
     /// the probability `loss`.
     fn degrade(&mut self, loss: f64) -> TestResult {
         for target in self.ids().into_iter().map(Target::Node) {
-            self.fault(SimFaultKind::SlowDisk { target, latency: MILLI..20 * MILLI }, FOREVER)?;
+            self.fault(SimFault::SlowDisk { target, latency: MILLI..20 * MILLI }, FOREVER)?;
         }
         let policy = Policy {
             loss,
@@ -44,23 +44,23 @@ impl World {
             reorder_hold: 15 * MILLI,
             ..Policy::default()
         };
-        self.fault(SimFaultKind::Noise { policy }, FOREVER).map(drop)
+        self.fault(SimFault::Noise { policy }, FOREVER).map(drop)
     }
 
     /// Starts a fault that lasts for a random time below `limit`.
-    fn brief_fault(&mut self, kind: SimFaultKind, limit: Duration) -> TestResult {
+    fn brief_fault(&mut self, kind: SimFault, limit: Duration) -> TestResult {
         let lasts = self.random.duration(Duration::ZERO..limit);
         self.fault(kind, lasts).map(drop)
     }
 
     fn random_crash(&mut self, limit: Duration) -> TestResult {
         let (target, loss) = (Target::Node(self.random_node()), self.random_loss());
-        self.brief_fault(SimFaultKind::Crash { target, loss }, limit)
+        self.brief_fault(SimFault::Crash { target, loss }, limit)
     }
 
     fn random_split(&mut self, limit: Duration) -> TestResult {
         let group = (1..self.random_node().0).map(NodeId).collect();
-        self.brief_fault(SimFaultKind::Split { group }, limit)
+        self.brief_fault(SimFault::Split { group }, limit)
     }
 
     /// Sends a random admin request to a node that may or may not be the leader.

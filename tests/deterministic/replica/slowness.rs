@@ -6,7 +6,7 @@ use kvraft_chaos::link::Policy;
 use kvraft_consensus::{Consensus, Role, Timeouts};
 use kvraft_protocol::{AdminRequest, Response};
 use kvraft_replica::Event;
-use kvraft_sim::schedule::{CrashLoss, SimFaultKind, Target};
+use kvraft_sim::schedule::{CrashLoss, SimFault, Target};
 use kvraft_types::{NodeId, Term};
 
 use crate::replica::clients::{get, put};
@@ -34,16 +34,16 @@ pub fn delay(millis: u32) -> Policy {
 }
 
 pub fn slow_links(world: &mut World, policy: Policy) -> TestResult<usize> {
-    world.fault(SimFaultKind::Noise { policy }, FOREVER)
+    world.fault(SimFault::Noise { policy }, FOREVER)
 }
 
 pub fn slow_disk(world: &mut World, id: NodeId, millis: u32) -> TestResult<usize> {
     let latency = millis * MILLI..(millis + 1) * MILLI;
-    world.fault(SimFaultKind::SlowDisk { target: Target::Node(id), latency }, FOREVER)
+    world.fault(SimFault::SlowDisk { target: Target::Node(id), latency }, FOREVER)
 }
 
 fn kill(world: &mut World, id: NodeId) -> TestResult<usize> {
-    world.fault(SimFaultKind::Crash { target: Target::Node(id), loss: CrashLoss::Nothing }, FOREVER)
+    world.fault(SimFault::Crash { target: Target::Node(id), loss: CrashLoss::Nothing }, FOREVER)
 }
 
 fn timeouts(world: &World, id: NodeId) -> Timeouts {
@@ -169,7 +169,7 @@ fn one_slow_follower_does_not_slow_the_fail_over_of_the_others() -> TestResult {
         let (mut world, old) = group(5, seed)?;
         let slow = NodeId(old.0 % 5 + 1);
         let target = Target::Node(slow);
-        world.fault(SimFaultKind::NoiseAround { target, policy: delay(1_000) }, FOREVER)?;
+        world.fault(SimFault::NoiseAround { target, policy: delay(1_000) }, FOREVER)?;
         slow_disk(&mut world, slow, 400)?;
         world.idle(10 * SECOND)?;
         assert!(timeouts(&world, slow).election.start >= 4 * SECOND);
@@ -177,8 +177,8 @@ fn one_slow_follower_does_not_slow_the_fail_over_of_the_others() -> TestResult {
         // The followers of a deaf leader wait until it has stepped down.
         let target = Target::Node(old);
         let (fault, limit) = match seed % 2 {
-            0 => (SimFaultKind::Pause { target }, QUICK),
-            _ => (SimFaultKind::Deafen { target }, QUICK + 350 * MILLI),
+            0 => (SimFault::Pause { target }, QUICK),
+            _ => (SimFault::Deafen { target }, QUICK + 350 * MILLI),
         };
         world.fault(fault, FOREVER)?;
         successor(&mut world, limit)?;
@@ -201,7 +201,7 @@ fn timeouts_shrink_when_the_slowness_ends_even_in_an_idle_group() -> TestResult 
         for id in world.ids() {
             assert_eq!(timeouts(&world, id).election.start, CONFIGURED, "node {id}");
         }
-        world.fault(SimFaultKind::Pause { target: Target::Leader }, FOREVER)?;
+        world.fault(SimFault::Pause { target: Target::Leader }, FOREVER)?;
         successor(&mut world, QUICK)?;
     }
     Ok(())
@@ -215,7 +215,7 @@ fn a_node_does_not_take_its_own_pause_for_a_round_trip() -> TestResult {
     // One of these pauses begins while a probe is on its way.
     for offset in 0..12 {
         world.idle(SECOND + offset * 45 * MILLI)?;
-        let pause = world.fault(SimFaultKind::Pause { target: Target::Node(follower) }, FOREVER)?;
+        let pause = world.fault(SimFault::Pause { target: Target::Node(follower) }, FOREVER)?;
         world.idle(5 * SECOND)?;
         world.end_fault(pause)?;
         assert_eq!(timeouts(&world, follower).election.start, CONFIGURED, "offset {offset}");
@@ -229,7 +229,7 @@ fn a_rival_that_cannot_win_is_let_first_only_once() -> TestResult {
         let (mut world, old) = group(5, seed)?;
         let best = world.ids().into_iter().find(|id| *id != old).unwrap();
         slow_links(&mut world, delay(200))?;
-        world.fault(SimFaultKind::Deafen { target: Target::Node(best) }, FOREVER)?;
+        world.fault(SimFault::Deafen { target: Target::Node(best) }, FOREVER)?;
         kill(&mut world, old)?;
         successor(&mut world, 10 * SECOND)?;
     }

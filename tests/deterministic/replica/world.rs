@@ -12,7 +12,7 @@ use kvraft_kv::{Answer, Query};
 use kvraft_protocol::{AdminRequest, AdminResult, Consistency, Request, Response};
 use kvraft_replica::{Counters, Event, Replica, ReplicaStatus};
 use kvraft_sim::node::Node;
-use kvraft_sim::schedule::{CrashLoss, SimFaultKind};
+use kvraft_sim::schedule::{CrashLoss, SimFault};
 use kvraft_sim::script::{Script, ScriptEvent};
 use kvraft_sim::simulation::Simulation;
 use kvraft_sim::{PropertyViolation, RunSettings, Schedule};
@@ -209,7 +209,7 @@ impl World {
 /// Faults.
 impl World {
     /// Starts a fault, and returns its index for [`World::end_fault`].
-    pub fn fault(&mut self, kind: SimFaultKind, lasts: Duration) -> TestResult<usize> {
+    pub fn fault(&mut self, kind: SimFault, lasts: Duration) -> TestResult<usize> {
         let fault = self.drive(|sim| sim.start_fault(kind, lasts))?;
         // An invalid link policy would have no effect.
         self.sim.schedule.validate()?;

@@ -5,7 +5,7 @@ use std::io::read_to_string;
 use crate::support::Home;
 use flate2::read::GzDecoder;
 use kvraft_checker::generate::{GeneratorOptions, generate};
-use kvraft_checker::{History, HistoryVerdict, check};
+use kvraft_checker::{HistoryVerdict, check};
 use regex::Regex;
 use serde_json::Value;
 
@@ -52,7 +52,6 @@ fn the_library_gives_the_verdict_of_the_command() {
     for (text, code) in [(&*sound, 0), (&wrong_version, 4), (STALE, 4), (all_failed, 5), ("", 5)] {
         assert_eq!(home.run_with("check -", text.as_bytes()).code, code);
         assert_eq!(exit_code(check(text).unwrap()), code);
-        assert_eq!(exit_code(History::parse(text).unwrap().check()), code);
     }
 }
 

@@ -97,6 +97,7 @@ async fn assert_caught(property: Property) {
         Property::Leases => ("lease", "4"),
         Property::Locks => ("lock", "6"),
         Property::Watches => ("txn,watch", "2"),
+        other => panic!("no workload tests {other:?}"),
     };
     let mut cluster = TestCluster::builder(Kind::Standalone, 1).without_starting();
     let node = cluster.endpoint(1);

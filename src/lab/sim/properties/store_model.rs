@@ -42,11 +42,11 @@ pub fn check(transcript: Transcript) -> PropertyResult {
     for subject in verdicts.subjects {
         let SubjectVerdict::Violated(violation) = subject.verdict else { continue };
         let rule = match violation.property {
-            Property::Linearizability | Property::Durability => &linearizability::RULE,
             Property::Revisions => &REVISIONS,
             Property::Transactions => &TRANSACTIONS,
             Property::Leases | Property::Locks => &LEASES,
             Property::Watches => &WATCHES,
+            _ => &linearizability::RULE,
         };
         let story = violation.story;
         return rule.violated(format!("{}\n  {}", story.why, story.lines.join("\n  ")));

@@ -31,7 +31,8 @@ impl RecordedClient<'_> {
 
     pub async fn put(self, key: &str, value: &Bytes) -> Result<PutResponse, ClientError> {
         let call = self.client.put(key.to_owned(), value.clone());
-        let convert = |&PutResponse { revision, existed }: &_| (revision, native::written(existed));
+        let convert =
+            |&PutResponse { revision, existed, .. }: &_| (revision, native::written(existed));
         self.record(native::put(key.as_bytes(), value), call, convert).await
     }
 

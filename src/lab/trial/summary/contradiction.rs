@@ -74,7 +74,7 @@ fn ends_lease(operation: &Operation) -> bool {
 mod tests {
     use super::*;
     use crate::summary::reason::sentence;
-    use kvraft_checker::HistoryVerdict;
+    use kvraft_checker::{HistoryVerdict, check};
 
     const GRANT: &str = r#""f":"lease","key":"l","value":["grant",60000]"#;
     const REVOKE: &str = r#""f":"lease","key":"l","value":["revoke"]"#;
@@ -94,7 +94,9 @@ mod tests {
             lines.push(format!(r#"{{"type":{end},{common}}}"#));
         }
         let history = History::parse(&lines.join("\n")).unwrap();
-        let HistoryVerdict::Violated(all) = history.check() else { panic!("it is valid") };
+        let HistoryVerdict::Violated(all) = check(&lines.join("\n")).unwrap() else {
+            panic!("it is valid")
+        };
         sentence(&all[0], &history)
     }
 

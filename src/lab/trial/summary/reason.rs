@@ -171,7 +171,7 @@ fn leaves(operation: &Operation, key: usize, value: Option<&[u8]>) -> Option<boo
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kvraft_checker::HistoryVerdict;
+    use kvraft_checker::{HistoryVerdict, check};
 
     /// Each step has a function, a value and a revision. They follow each other after 1.3 s.
     fn reason(steps: &[(&str, &str, u64)]) -> String {
@@ -183,7 +183,9 @@ mod tests {
             lines.push(format!(r#"{{"type":"ok",{common},"value":{value},"rev":{rev}}}"#));
         }
         let history = History::parse(&lines.join("\n")).unwrap();
-        let HistoryVerdict::Violated(all) = history.check() else { panic!("it is valid") };
+        let HistoryVerdict::Violated(all) = check(&lines.join("\n")).unwrap() else {
+            panic!("it is valid")
+        };
         sentence(&all[0], &history)
     }
 

@@ -219,7 +219,7 @@ impl WatchClient {
         match error {
             WatchError::Compacted { .. } => seen.compactions += 1,
             WatchError::Canceled { .. } => seen.ended.push(format!("{}: {error}", target.name)),
-            WatchError::Failed(_) => {}
+            _ => {}
         }
         match *self.end.borrow() {
             Some((_, until)) if Instant::now() >= until => Err(error.to_string()),
