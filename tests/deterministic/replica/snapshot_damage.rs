@@ -5,7 +5,6 @@
 use std::time::Duration;
 
 use kvraft_protocol::{AdminRequest, AdminResult};
-use kvraft_sim::coverage;
 use kvraft_storage::inspect::inspect;
 use kvraft_storage::memory_disk::replace_file;
 use kvraft_types::{LogIndex, NodeId};
@@ -48,7 +47,7 @@ fn is_intact(world: &mut World, id: NodeId) -> bool {
 /// Returns the number of snapshots that were replaced in this way.
 fn replaced(world: &World, how: &str) -> u64 {
     let words = format!("damaged snapshots replaced {how}");
-    coverage::rows(&world.sim.coverage).find(|row| row.0 == words).unwrap().1
+    world.sim.coverage.rows().find(|row| row.0 == words).unwrap().1
 }
 
 /// Takes a snapshot on `id`, without any write of a client.

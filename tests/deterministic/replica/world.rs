@@ -76,7 +76,18 @@ fn schedule(nodes: u64, seed: u64) -> Schedule {
         strict: true,
     };
     let (faults, clients) = (Vec::new(), Vec::new());
-    Schedule { seed, nodes, spares: 0, duration: FOREVER, setting, faults, clients, scenario: None }
+    Schedule {
+        seed,
+        nodes,
+        spares: 0,
+        duration: FOREVER,
+        setting,
+        faults,
+        clients,
+        users: false,
+        hosts: false,
+        scenario: None,
+    }
 }
 
 fn index(id: NodeId) -> usize {
