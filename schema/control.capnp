@@ -2,13 +2,13 @@
 # The admin protocol of a node and of a cluster's supervisor. Served over Unix sockets;
 # `Client.admin` offers a part of it over the network.
 #
-# Each field `typedX` has a counterpart `x` that holds the same value as JSON, for programs that
-# lack the typed field. Writers fill both. Readers use the typed field unless it is null.
+# Faults, verdicts and monitoring messages travel as JSON in a `Text`. It is the JSON of the Rust
+# type that the comment names, so a new kind of fault needs no change here.
 
 interface Node {
   status   @0 () -> (status :NodeStatus, condition :Text);
                                   # condition: alarms and stalls, as JSON that is internal to
-                                  # kvraft; empty from an older version
+                                  # kvraft
   shutdown @1 () -> ();           # stops gracefully; returns once the node refuses new requests
 
   # Admin requests. Nodes do not forward them, so those that need the leader must be sent to it. A
@@ -24,7 +24,7 @@ interface Node {
 
   # Sets the faults on the node's outgoing links. Takes the complete list, as in faults.json.
   # The node ignores a list that is older than the active one.
-  setFaults        @6 (table :Text, typedTable :FaultTable) -> (refused :Text);
+  setFaults        @6 (table :Text) -> (refused :Text);
 
   members          @7 () -> (members :List(MemberAddress));
 
@@ -158,7 +158,7 @@ struct PeerStatus {
 interface Supervisor {
   # If a request cannot be carried out, `refused` holds a human-readable message that says what is
   # wrong and what to do next. It is empty on success. `refusalKind` is then `no-such-node`,
-  # `guarded` or `other`; older supervisors leave it empty.
+  # `guarded` or `other`.
   status     @0 () -> (status :ClusterStatus, health :Text, withoutData :List(UInt64));
                                   # health: as JSON that is internal to kvraft; other programs use
                                   # `kvctl cluster status -o json`
@@ -194,28 +194,30 @@ interface Supervisor {
                                   # node 0: all running nodes
 
   # Fault injection. See the `chaos` module.
-  inject     @9 (injection :Text, yes :Bool, typedInjection :Injection)
-             -> (fault :Text, warning :Text, unheard :List(UInt64), refused :Text,
-                 guarded :Bool, typedFault :Fault);
+  inject     @9 (injection :Text, yes :Bool)
+             -> (fault :Text, warning :Text, unheard :List(UInt64), refused :Text, guarded :Bool);
+                                  # injection: an `Injection`; fault: a `Fault`
                                   # Returns once every running node has the fault. unheard:
                                   # unresponsive nodes, which receive it when they respond again.
                                   # yes: proceed even if a protected cluster loses its quorum.
                                   # guarded: that protection was the only reason to refuse.
-  heal       @10 (faults :List(UInt64))
-             -> (healed :Text, unheard :List(UInt64), refused :Text, typedHealed :List(Healed));
-                                  # an empty list heals all faults
-  faults     @11 () -> (faults :Text, typedFaults :List(Fault));
+  heal       @10 (faults :List(UInt64)) -> (healed :Text, unheard :List(UInt64), refused :Text);
+                                  # an empty list heals all faults; healed: a list of `Healed`
+  faults     @11 () -> (faults :Text);
+                                  # a list of `Fault`
 
   # Records the verdict of a finished trial in the cluster's history and metrics.
-  judged     @12 (verdict :Text, typedVerdict :VerdictReport) -> (refused :Text);
+  judged     @12 (verdict :Text) -> (refused :Text);
+                                  # verdict: a `VerdictReport`
 
   # Manages the Prometheus and Grafana sidecars.
-  ops        @13 (order :Text, typedOrder :MonitoringRequest)
-             -> (status :Text, refused :Text, typedStatus :MonitoringStatus);
+  ops        @13 (order :Text) -> (status :Text, refused :Text);
+                                  # order: a `MonitoringRequest`; status: a `MonitoringStatus`
 
   # Returns client throughput: the samples of the last two minutes that are newer than
   # `afterMillis` (Unix time).
-  throughput @14 (afterMillis :UInt64) -> (moments :Text, typedMoments :List(Throughput));
+  throughput @14 (afterMillis :UInt64) -> (moments :Text);
+                                  # a list of `Throughput`
 
   # Named clients and their faults. Both texts are JSON, in a format that is internal to kvraft:
   # other programs use `kvctl chaos client -o json`.
@@ -322,202 +324,7 @@ struct Event {
   node       @2 :UInt64;          # 0: the cluster
   kind       @3 :Text;            # stable names: node-started, node-exited, leader-changed, …
   detail     @4 :Text;
-  fault      @5 :Text;
-  typedFault @6 :Fault;           # a fault that began (as far as is visible) or ended; or null
-  cause      @7 :Text;            # request, healed or other; empty from older supervisors
-}
-
-# The structs below mirror the Rust types that document them. Readers refuse an `unset` union, and
-# a null pointer or a non-finite number unless a comment gives it a meaning.
-
-struct OptionalUInt64 { value @0 :UInt64; }  # distinguishes an absent number (null) from 0
-struct Flap { onMillis @0 :UInt64; offMillis @1 :UInt64; }
-struct LinkSelector { from @0 :NodeSelector; to @1 :NodeSelector; both @2 :Bool; }
-struct FaultTable { version @0 :UInt64; faults @1 :List(FaultTableEntry); }
-
-struct Injection {
-  spec           @0 :FaultSpec;
-  flap           @1 :Flap;        # null: continuous
-  durationMillis @2 :OptionalUInt64;  # null: until healed
-  owner          @3 :Text;
-  blind          @4 :Bool;        # hides the fault while it is active
-}
-
-struct FaultSpec {
-  union {
-    unset     @0 :Void;
-    partition @1 :List(List(NodeSelector));
-    isolate   @2 :List(NodeSelector);
-    oneWay    :group { from @3 :List(NodeSelector); to @4 :List(NodeSelector); }
-    rings     @5 :Void;
-    bridge    @6 :NodeSelector;
-    allLinks  @7 :LinkPolicy;
-    someLinks :group { links @8 :List(LinkSelector); policy @9 :LinkPolicy; }
-    node      :group { nodes @10 :List(NodeSelector); fault @11 :NodeFault; }
-    hidden    @12 :Void;          # the fault of a drill; cannot be requested
-  }
-}
-
-struct NodeSelector {
-  union {
-    node      @0 :UInt64;         # never 0
-    leader    @1 :Void;
-    followers @2 :Void;
-    majority  @3 :Void;
-    minority  @4 :Void;
-    all       @5 :Void;
-  }
-}
-
-struct LinkPolicy {
-  cut               @0 :Bool;
-  stall             @1 :Bool;
-  loss              @2 :Float64;  # probability
-  lossBurst         @3 :Float64;  # mean number of consecutive lost messages
-  duplicate         @4 :Float64;  # probability
-  bytesPerSecond    @5 :OptionalUInt64;  # null: unlimited
-  delayMicros       @6 :UInt64;
-  jitterMicros      @7 :UInt64;
-  distribution      @8 :Distribution;
-  reorder           @9 :Float64;  # probability
-  reorderHoldMicros @10 :UInt64;
-
-  enum Distribution { uniform @0; normal @1; longTail @2; }
-}
-
-struct NodeFault {
-  union {
-    unset           @0 :Void;
-    pause           @1 :Void;
-    kill            @2 :Void;
-    terminate       @3 :Void;
-    crashLoopMillis @4 :UInt64;   # interval between kills
-    cpuShare        @5 :Float64;
-    memoryBytes     @6 :UInt64;
-    clockJumpMillis @7 :Int64;
-    clockRate       @8 :Float64;
-    clockStop       @9 :Void;
-    clockStrobe     :group { millis @10 :UInt64; everyMillis @11 :UInt64; }
-    disk            @12 :DiskFaultPolicy;
-    corruptAny      @13 :Void;
-    corruptSegment  @14 :UInt64;  # 0: the oldest segment
-    lies            @15 :List(Text);  # such as "equivocate"
-  }
-}
-
-struct DiskFaultPolicy {
-  delayMillis  @0 :UInt64;
-  jitterMillis @1 :UInt64;
-  full         @2 :Bool;
-  readErrors   @3 :Float64;       # probability
-  writeErrors  @4 :Float64;       # probability
-  syncError    @5 :Bool;
-  loseUnsynced @6 :Bool;
-  torn         @7 :Bool;
-}
-
-struct Fault {
-  id          @0 :UInt64;
-  spec        @1 :FaultSpec;
-  links       @2 :LinkMatrix;
-  policy      @3 :LinkPolicy;
-  nodes       @4 :List(UInt64);   # null: none
-  spent       @5 :List(UInt64);   # nodes for which the fault is over; null: none
-  flap        @6 :Flap;           # null: continuous
-  sinceMillis @7 :UInt64;         # Unix time
-  untilMillis @8 :OptionalUInt64; # Unix time; null: until healed
-  owner       @9 :Text;
-  blind       @10 :Bool;
-  atBegin     @11 :ClusterProgress;  # null: all zero
-}
-
-struct LinkMatrix {
-  # A set of links. As lists of pairs, a large cluster's faults would exceed the message size limit.
-  nodes    @0 :List(UInt64);
-  affected @1 :List(Bool);        # with n nodes, element i * n + j is the link from i to j
-}
-
-struct FaultTableEntry {
-  id          @0 :UInt64;
-  to          @1 :List(UInt64);   # peers to which the affected links lead
-  policy      @2 :LinkPolicy;
-  own         @3 :NodeFault;      # null: only links are affected
-  flap        @4 :Flap;           # null: continuous
-  sinceMillis @5 :UInt64;         # Unix time
-  untilMillis @6 :OptionalUInt64; # Unix time; null: until healed
-}
-
-struct Healed {
-  id           @0 :UInt64;
-  description  @1 :Text;
-  lastedMillis @2 :UInt64;
-  atBegin      @3 :ClusterProgress;
-  atEnd        @4 :ClusterProgress;
-}
-
-struct ClusterProgress {
-  term        @0 :UInt64;
-  leader      @1 :UInt64;         # 0: none
-  commitIndex @2 :UInt64;
-  starts      @3 :UInt64;         # node starts since the cluster was created
-}
-
-struct VerdictReport {
-  verdict    @0 :Text;            # valid, violation, unknown
-  seed       @1 :UInt64;
-  operations @2 :UInt64;
-  violations @3 :List(Violations);  # null: none
-
-  struct Violations { guarantee @0 :Text; count @1 :UInt64; }
-}
-
-enum AlertWindows { usual @0; short @1; }
-
-struct MonitoringRequest {
-  union {
-    unset  @0 :Void;
-    up     :group { prometheus @1 :Text; grafana @2 :Text; windows @3 :AlertWindows; }
-                                  # paths of the programs; grafana null: run only Prometheus
-    down   @4 :Void;
-    status @5 :Void;
-  }
-}
-
-struct MonitoringStatus {
-  windows    @0 :AlertWindows;
-  sidecars   @1 :List(SidecarStatus);
-  dashboards @2 :Text;            # path of their directory
-  problems   @3 :List(Text);      # null: none
-  alerts     @4 :List(FiringAlert);  # null: none
-}
-
-struct SidecarStatus {
-  name     @0 :Text;              # prometheus, grafana
-  state    @1 :State;
-  address  @2 :Text;              # "127.0.0.1:…"
-  pid      @3 :UInt32;            # 0: no process
-  restarts @4 :UInt32;
-  problem  @5 :Text;              # null: none
-  log      @6 :Text;              # path of its log file
-
-  enum State { starting @0; running @1; backingOff @2; stopping @3; }
-}
-
-struct FiringAlert {
-  # All fields but the name may be null.
-  name        @0 :Text;
-  node        @1 :OptionalUInt64;
-  severity    @2 :Text;           # page, ticket
-  summary     @3 :Text;
-  runbook     @4 :Text;
-  sinceMillis @5 :OptionalUInt64; # Unix time
-}
-
-struct Throughput {
-  # Rates are per second. A number that is not finite means that there is no measurement.
-  atMillis     @0 :UInt64;        # Unix time
-  reads        @1 :Float64;
-  writes       @2 :Float64;
-  failed       @3 :Float64;
-  commitMillis @4 :Float64;       # mean time from proposing a write to applying it
+  fault      @5 :Text;            # a `Fault` that began (as far as is visible) or ended; or null
+  retired    @6 :AnyPointer;      # never read; it keeps the position of the next field
+  cause      @7 :Text;            # request, healed, signal, unobserved or other
 }

@@ -14,7 +14,6 @@ use kvraft_config::{Address, ClusterConfig};
 use kvraft_control::{ClusterStatus, SupervisorClient};
 use kvraft_kv::Expected;
 use kvraft_protocol::Consistency;
-use kvraft_supervisor::launch::describe_not_ready;
 use kvraft_types::Revision;
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -195,7 +194,7 @@ impl KvraftCluster {
             ensure!(
                 began.elapsed() < TIMEOUT,
                 "not every node was ready within {TIMEOUT:?}: {}",
-                describe_not_ready(&status)
+                status.health.describe_problems()
             );
             tokio::time::sleep(Duration::from_millis(20)).await;
         }

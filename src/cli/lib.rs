@@ -18,16 +18,17 @@ pub mod security;
 pub mod shell;
 pub mod storage;
 
+use std::cell::OnceCell;
 use std::ffi::OsString;
 use std::rc::Rc;
 
 use clap::Args;
 
+use common::connection;
 use common::login_options::LoginOptions;
 use common::operator::TerminalOperator;
 use common::remote::{Remote, RemoteArguments};
 use common::tls_options::TlsOptions;
-use common::{connection, remote};
 use failure::Failure;
 use kvraft_advice::{Command as ShellCommand, Kvctl};
 use kvraft_config::ClusterName;
@@ -67,12 +68,13 @@ pub struct Global {
     pub output: Format,
     pub login: LoginOptions,
     pub tls: TlsOptions,
+    /// Result of [`Global::cluster`].
+    handle: OnceCell<Rc<ClusterHandle>>,
 }
 
 impl GlobalArguments {
     /// Fills in defaults from the environment. `name` is the value of `KVRAFT_NAME`, and
     /// `endpoints` that of `KVRAFT_ENDPOINTS`.
-    #[doc(hidden)]
     pub fn resolve(
         self,
         name: Option<OsString>,
@@ -92,19 +94,24 @@ impl GlobalArguments {
                 .map_err(|error| Failure::usage(format!("KVRAFT_NAME: {error}")))?,
             (None, _) => ClusterName::default(),
         };
-        Ok(Global { name, remote, output: self.output, login: self.login, tls: self.tls })
+        Ok(Global {
+            name,
+            remote,
+            output: self.output,
+            login: self.login,
+            tls: self.tls,
+            handle: OnceCell::new(),
+        })
     }
 }
 
 impl Global {
-    /// Returns the options that select the cluster, each after a space. Released programs can reach
-    /// this method. Commands use `kvctl`, which also has the options for access.
-    pub fn flag(&self) -> String {
-        remote::with_leading_space(&self.select(ShellCommand::new("")))
+    /// Returns the same options, for the cluster of this machine instead of the endpoints.
+    pub fn without_endpoints(&self) -> Global {
+        Global { remote: Remote::default(), handle: OnceCell::new(), ..self.clone() }
     }
 
     /// Returns the beginning of each command that is suggested for the selected cluster.
-    #[doc(hidden)]
     pub fn kvctl(&self) -> Kvctl {
         let mut access = self.tls.as_options();
         access.extend(self.login.name_without_password().map(|name| ("--user", name)));
@@ -112,7 +119,6 @@ impl Global {
     }
 
     /// Returns a command for the selected cluster, to suggest it.
-    #[doc(hidden)]
     pub fn command(&self, words: &'static str) -> ShellCommand {
         self.kvctl().command(words)
     }
@@ -127,9 +133,8 @@ impl Global {
     }
 
     /// Returns the handle on the selected cluster. The first call resolves it.
-    #[doc(hidden)]
     pub fn cluster(&self) -> &ClusterHandle {
-        self.remote.handle.get_or_init(|| {
+        self.handle.get_or_init(|| {
             let selection = Selection {
                 name: self.name.clone(),
                 endpoints: self.remote.endpoints.clone(),

@@ -135,48 +135,6 @@ pub enum Command {
     Version(version::Version),
 }
 
-/// Arguments of the commands, for the released copy of [`Command`].
-pub mod arguments {
-    pub use crate::chaos::Chaos;
-    pub use crate::check::Check;
-    pub use crate::cluster::Cluster;
-    pub use crate::completions::Completions;
-    pub use crate::replay::Replay;
-    pub use crate::sim::Sim;
-    pub use crate::top::Top;
-    pub use crate::verify::Verify;
-    pub use kvraft_cli::bench::Bench;
-    pub use kvraft_cli::cluster::leader::Leader;
-    pub use kvraft_cli::cluster::member::Member;
-    pub use kvraft_cli::cluster::node::Node;
-    pub use kvraft_cli::keys::cas::Cas;
-    pub use kvraft_cli::keys::del::Del;
-    pub use kvraft_cli::keys::elect::Elect;
-    pub use kvraft_cli::keys::get::Get;
-    pub use kvraft_cli::keys::lease::Lease;
-    pub use kvraft_cli::keys::lock::Lock;
-    pub use kvraft_cli::keys::put::Put;
-    pub use kvraft_cli::keys::scan::Scan;
-    pub use kvraft_cli::keys::txn::Txn;
-    pub use kvraft_cli::keys::watch::Watch;
-    pub use kvraft_cli::monitor::alarm::Alarm;
-    pub use kvraft_cli::monitor::console::Console;
-    pub use kvraft_cli::monitor::doctor::Doctor;
-    pub use kvraft_cli::monitor::ops::Ops;
-    pub use kvraft_cli::security::audit::Audit;
-    pub use kvraft_cli::security::auth::Auth;
-    pub use kvraft_cli::security::auth::Role;
-    pub use kvraft_cli::security::auth::User;
-    pub use kvraft_cli::security::certs::CertsCommand;
-    pub use kvraft_cli::shell::env::Env;
-    pub use kvraft_cli::storage::compact::Compact;
-    pub use kvraft_cli::storage::defrag::Defrag;
-    pub use kvraft_cli::storage::export::Export;
-    pub use kvraft_cli::storage::import::Import;
-    pub use kvraft_cli::storage::log::Log;
-    pub use kvraft_cli::storage::snapshot::Snapshot;
-}
-
 /// Entry point of kvctl: parses the command line, runs the command and returns its exit code.
 pub fn main() -> ExitCode {
     let words: Vec<OsString> = std::env::args_os().skip(1).collect();

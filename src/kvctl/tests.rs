@@ -77,7 +77,7 @@ fn global_options_are_accepted_in_any_position() {
             parse(line).unwrap().global.resolve(Some("b".into()), Some("h1".into())).unwrap();
         assert_eq!((global.name.as_str(), &global.remote.endpoints[..]), ("a", &[][..]));
         assert_eq!(global.output, Format::Json);
-        assert_eq!(global.flag(), " --name a");
+        assert_eq!(global.command("top").to_string(), "kvctl --name a top");
     }
 }
 
@@ -90,7 +90,8 @@ fn the_cluster_name_falls_back_to_the_environment_then_the_default() {
     assert_eq!(global.name.as_str(), "b");
     for name in [None, Some("")] {
         let global = resolve(name).unwrap();
-        assert_eq!((global.name.as_str(), &global.flag()[..]), ("default", ""));
+        assert_eq!(global.name.as_str(), "default");
+        assert_eq!(global.command("top").to_string(), "kvctl top");
     }
     assert!(resolve(Some("../x")).unwrap_err().message.contains("KVRAFT_NAME"));
 }
@@ -195,13 +196,4 @@ fn help_matches_the_golden_file() {
     let golden = std::fs::read_to_string(path).unwrap_or_default();
     let differs = text.lines().zip(golden.lines()).find(|(now, then)| now != then);
     assert!(text == golden, "the help has changed: {differs:?} (actual, expected)");
-}
-
-/// The generated checks of a release do not look inside `Remote`, which has no public path.
-#[test]
-fn the_released_members_of_the_remote_options_stay() {
-    let arguments = parse("kvctl --endpoints https://h1 get k").unwrap();
-    let remote = arguments.global.resolve(None, None).unwrap().remote;
-    assert!(remote.attachment.is_none());
-    assert_eq!(remote.check_schemes(None).unwrap_err().exit, kvraft_cli::failure::Exit::Usage);
 }

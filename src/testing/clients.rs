@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::faults::OWNER;
 use super::{Cluster, TIMEOUT, TestError};
 use kvraft_chaos::FaultId;
 use kvraft_chaos::client::{ClientFault, ClientFaultSpec, ClientInjection};
@@ -55,7 +56,7 @@ impl Cluster {
         duration: Option<Duration>,
     ) -> Result<FaultId, TestError> {
         let duration_millis = duration.map(|it| it.as_millis() as u64);
-        let (clients, by) = (vec![spec], "a test".to_owned());
+        let (clients, by) = (vec![spec], OWNER.to_owned());
         let injection = ClientInjection { clients, duration_millis, by, ..Default::default() };
         self.block_on(async {
             let supervisor = self.supervisor().await?;

@@ -3,22 +3,17 @@
 use std::time::Duration;
 
 use super::{Cluster, TestError};
-use kvraft_chaos::FaultId;
-use kvraft_chaos::released::{Fault, FaultSpec, Injection};
-use kvraft_control::HealResult;
-use kvraft_control::released::InjectionResult;
+use kvraft_chaos::{Fault, FaultId, FaultSpec, Injection};
+use kvraft_control::{HealResult, InjectionResult};
 use kvraft_supervisor::launch;
+
+/// Owner of the faults that a test injects.
+pub(super) const OWNER: &str = "a test";
 
 impl Cluster {
     /// Starts a fault that lasts until it is healed.
     pub fn inject(&self, spec: FaultSpec) -> Result<InjectionResult, TestError> {
-        self.inject_as(Injection {
-            wish: spec,
-            flap: None,
-            duration_millis: None,
-            by: "a test".into(),
-            blind: false,
-        })
+        self.inject_as(Injection::new(spec, OWNER))
     }
 
     /// Starts a fault that ends by itself after `duration`.
@@ -27,14 +22,9 @@ impl Cluster {
         spec: FaultSpec,
         duration: Duration,
     ) -> Result<InjectionResult, TestError> {
-        let duration_millis = Some(duration.as_millis() as u64);
-        self.inject_as(Injection {
-            wish: spec,
-            flap: None,
-            duration_millis,
-            by: "a test".into(),
-            blind: false,
-        })
+        let mut injection = Injection::new(spec, OWNER);
+        injection.duration_millis = Some(duration.as_millis() as u64);
+        self.inject_as(injection)
     }
 
     /// Starts a fault. If it names the leader during an election, waits for the new one.

@@ -31,64 +31,85 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-use bytes::Bytes;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 use tokio::task::LocalSet;
 use tokio::time::Instant;
 
-use kvraft_client::{Client, ClientError, Consistency, Options};
+use kvraft_client::{Consistency, Options};
 use kvraft_config::{Home, PeerEndpoint, TlsMode};
-use kvraft_net::tls::{Credentials, cluster_credentials, cluster_mode};
+use kvraft_net::tls::{cluster_credentials, cluster_mode};
 use kvraft_process::{Identity, Process, Signal};
 use kvraft_supervisor::launch::{self, RequestedSettings, StartOptions, Until};
 use kvraft_supervisor::{leak_check, poll_interval};
 
 pub use async_cluster::AsyncCluster;
+pub use bytes::Bytes;
 pub use clients::NamedClient;
-pub use kvraft_chaos::FaultId;
+pub use kvraft_chaos::catalog::{Corruption, CrashLoop, Damage, Liar, LogFile, Memory, SlowCpu};
 pub use kvraft_chaos::client::{
-    ClientFault, ClientFaultKind, ClientFaultSpec, Direction, TransientError,
+    CallSelector, ClientFault, ClientFaultKind, ClientFaultSpec, Direction, Method, TransientError,
 };
-pub use kvraft_chaos::link::Policy;
-pub use kvraft_chaos::released::{
-    Fault, FaultSpec, Injection, LinkSelector, Links, NodeFault, NodeSelector,
+pub use kvraft_chaos::link::{Distribution, Policy};
+pub use kvraft_chaos::{
+    ClockFault, ClusterProgress, DirectedLink, Fault, FaultId, FaultSpec, Flap, Healed, Injection,
+    LinkSelector, Links, NodeFault, NodeSelector,
 };
+pub use kvraft_client::{Client, ClientError};
 pub use kvraft_config::{
-    Address, ClusterConfig, ClusterDirectory, ClusterName, Durability, Transport,
+    Address, ClusterConfig, ClusterDirectory, ClusterName, DiskFaultPolicy, Durability, SlowMotion,
+    Transport,
 };
-pub use kvraft_control::released::{Event, InjectionResult};
+pub use kvraft_consensus::Lie;
 pub use kvraft_control::{
-    Action, ClusterStatus, ControlError, HealResult, LeaderTransfer, NodeState, SnapshotResult,
-    State, SupervisorClient,
+    Action, Cause, ClusterStatus, ControlError, ControlRefusal, Event, EventKind, HealResult,
+    Health, HealthReport, InjectionResult, LeaderTransfer, LinkTraffic, MembershipIntent,
+    NodeState, NodeStatus, PeerStatus, Problem, ProblemKind, RefusalKind, Retired, Role,
+    ServedRequests, SnapshotResult, State, Stopped, SupervisorClient,
 };
+pub use kvraft_net::tls::Credentials;
 pub use kvraft_supervisor::launch::{LaunchError, ShutdownReport};
-pub use kvraft_types::NodeId;
+pub use kvraft_supervisor::leak_check::LeakReport;
+pub use kvraft_types::{ClusterId, LogIndex, NodeId, Revision, Term};
 
 /// Default time limit for a cluster to become ready, or for a condition to become true.
 pub const TIMEOUT: Duration = Duration::from_secs(30);
-
-#[doc(hidden)]
-pub use self::TIMEOUT as PATIENCE;
 
 /// Time for the nodes to stop when a cluster is dropped.
 const DROP_GRACE: Duration = Duration::from_secs(2);
 
 /// Failure of an operation on a test's cluster.
 #[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum TestError {
+    /// The cluster could not be created, started or stopped.
     #[error(transparent)]
     Launch(#[from] LaunchError),
+    /// A request to the supervisor failed.
     #[error(transparent)]
     Control(#[from] ControlError),
+    /// A read or a write failed.
     #[error(transparent)]
     Client(#[from] ClientError),
+    /// An operation on a file, a thread or a process failed.
     #[error("cannot {what}: {source}")]
-    Io { what: &'static str, source: io::Error },
+    Io {
+        /// The operation.
+        what: &'static str,
+        /// Its error.
+        source: io::Error,
+    },
+    /// A condition did not become true within [`TIMEOUT`].
     #[error("timed out after {TIMEOUT:?} waiting for {what}: {status:#?}")]
-    InVain { what: String, status: Box<ClusterStatus> },
+    InVain {
+        /// The condition.
+        what: String,
+        /// The last status.
+        status: Box<ClusterStatus>,
+    },
+    /// Something was left after the cluster was taken down.
     #[error("the cluster leaked resources: {0:?}")]
-    Left(leak_check::LeakReport),
+    Left(LeakReport),
 }
 
 /// Configuration of a cluster that is to be started.

@@ -50,6 +50,7 @@ pub enum Links {
 /// Requested fault.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "kebab-case", deny_unknown_fields)]
+#[non_exhaustive]
 pub enum FaultSpec {
     /// Groups that do not reach each other. Nodes outside of all groups form another one.
     Partition { groups: Vec<Vec<NodeSelector>> },
@@ -107,11 +108,13 @@ impl std::str::FromStr for Flap {
     }
 }
 
-/// Request to inject a fault.
+/// Request to inject a fault. Create it with [`new`](Self::new), and then set its fields.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[non_exhaustive]
 pub struct Injection {
-    pub wish: FaultSpec,
+    #[serde(rename = "wish")]
+    pub spec: FaultSpec,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub flap: Option<Flap>,
     /// Duration of the fault. Without one, it lasts until `heal`.
@@ -126,10 +129,12 @@ pub struct Injection {
 
 /// Active fault.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Fault {
     pub id: FaultId,
     /// Fault as it was requested.
-    pub wish: FaultSpec,
+    #[serde(rename = "wish")]
+    pub spec: FaultSpec,
     /// Affected links, each in one direction.
     pub links: BTreeSet<DirectedLink>,
     pub policy: Policy,
@@ -172,7 +177,7 @@ pub struct ClusterView {
     pub all: BTreeSet<NodeId>,
     pub voters: BTreeSet<NodeId>,
     pub leader: Option<NodeId>,
-    pub standing: ClusterProgress,
+    pub progress: ClusterProgress,
 }
 
 /// Maximum duration of a fault: a year.
@@ -371,6 +376,11 @@ fn can_flap(effects: &Effects) -> bool {
 }
 
 impl Injection {
+    /// Returns the request for a visible and continuous fault that lasts until it is healed.
+    pub fn new(spec: FaultSpec, by: impl Into<String>) -> Injection {
+        Injection { spec, flap: None, duration_millis: None, by: by.into(), blind: false }
+    }
+
     /// Returns the fault, which starts now. The error explains why it cannot.
     pub fn start(
         self,
@@ -379,23 +389,23 @@ impl Injection {
         model: FaultModel,
         now_millis: u64,
     ) -> Result<Fault, InvalidFault> {
-        let Injection { wish, flap, duration_millis, by, blind } = self;
+        let Injection { spec, flap, duration_millis, by, blind } = self;
         check_options(&by, flap, duration_millis).map_err(InvalidFault::Argument)?;
-        let Resolved { links, policy, nodes } = wish.resolve(view, model)?;
+        let Resolved { links, policy, nodes } = spec.resolve(view, model)?;
         if links.is_empty() && nodes.is_empty() {
             return Err(InvalidFault::NoEffect);
         }
-        if let FaultSpec::Node { fault, .. } = &wish
+        if let FaultSpec::Node { fault, .. } = &spec
             && flap.is_some()
             && !can_flap(&fault.effects())
         {
             return Err(InvalidFault::CannotFlap { fault: fault.description().command.name });
         }
-        let duration_millis = duration_millis.or(wish.natural_millis());
+        let duration_millis = duration_millis.or(spec.natural_millis());
         let until_millis = duration_millis.map(|millis| now_millis.saturating_add(millis));
         Ok(Fault {
             id,
-            wish,
+            spec,
             links,
             policy,
             nodes,
@@ -405,7 +415,7 @@ impl Injection {
             until_millis,
             by,
             blind,
-            at_begin: view.standing,
+            at_begin: view.progress,
         })
     }
 }
@@ -421,7 +431,7 @@ impl Fault {
         match self.blind {
             false => self.clone(),
             true => Fault {
-                wish: FaultSpec::Hidden,
+                spec: FaultSpec::Hidden,
                 links: BTreeSet::new(),
                 policy: Policy::default(),
                 nodes: BTreeSet::new(),
@@ -432,7 +442,7 @@ impl Fault {
 
     /// Returns the fault of `node` itself, if it has one.
     pub fn on(&self, node: NodeId) -> Option<&NodeFault> {
-        match &self.wish {
+        match &self.spec {
             FaultSpec::Node { fault, .. } if self.nodes.contains(&node) => Some(fault),
             _ => None,
         }
@@ -451,7 +461,7 @@ impl Fault {
 
     /// Returns the nodes that cannot take part in the cluster while the fault is active.
     pub fn taken_away(&self) -> BTreeSet<NodeId> {
-        match &self.wish {
+        match &self.spec {
             FaultSpec::Node { fault, .. } if fault.effects().takes_away() => self.nodes.clone(),
             _ => BTreeSet::new(),
         }

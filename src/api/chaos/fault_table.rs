@@ -1,6 +1,6 @@
 //! Faults that one node must enforce: those of its outgoing links, its clock and its disk.
 //!
-//! A table holds [`Effects`], each as the released fault that has only that effect. A node thus
+//! A table holds [`Effects`], each as the fault that has only that effect. A node thus
 //! enforces a fault that is newer than its program.
 //!
 //! # Combination of faults
@@ -15,10 +15,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::catalog::Liar;
 use super::fault::Fault;
 use super::link::Policy;
-use super::released::NodeFault;
-use super::{ClockFault, Effects, FaultId, Flap};
+use super::{ClockFault, Effects, FaultId, Flap, NodeFault};
 use kvraft_config::DiskFaultPolicy;
 use kvraft_consensus::Lie;
 use kvraft_types::NodeId;
@@ -122,7 +122,7 @@ impl FaultTable {
     pub fn lies(&self, now_millis: u64) -> BTreeSet<Lie> {
         let active = self.faults.iter().filter(|fault| fault.is_active(now_millis));
         let lies = active.filter_map(|fault| match &fault.own {
-            Some(NodeFault::Liar { lies }) => Some(lies),
+            Some(NodeFault::Liar(Liar { lies })) => Some(lies),
             _ => None,
         });
         lies.flatten().copied().collect()
@@ -183,17 +183,13 @@ impl FaultTable {
     /// Parses the output of [`to_json`](FaultTable::to_json). Refuses invalid policies and faults.
     pub fn from_json(text: &str) -> Result<FaultTable, String> {
         let table: FaultTable = serde_json::from_str(text).map_err(|error| error.to_string())?;
-        table.validated()
-    }
-
-    /// Returns the table, or an error that names its first invalid fault.
-    pub fn validated(self) -> Result<FaultTable, String> {
-        for fault in &self.faults {
+        for fault in &table.faults {
             let own = fault.own.as_ref().map_or(Ok(()), NodeFault::validate);
+            let own = own.map_err(|error| error.to_string());
             let policy = fault.policy.validate().map_err(|error| error.to_string());
             policy.and(own).map_err(|error| format!("fault {}: {error}", fault.id))?;
         }
-        Ok(self)
+        Ok(table)
     }
 }
 
@@ -231,7 +227,7 @@ impl Fault {
 }
 
 fn enforced_by_node(Effects { clock, disk, lies, .. }: Effects) -> impl Iterator<Item = NodeFault> {
-    let lies = (!lies.is_empty()).then_some(NodeFault::Liar { lies });
+    let lies = (!lies.is_empty()).then_some(NodeFault::Liar(Liar { lies }));
     [clock.map(NodeFault::Clock), disk.map(NodeFault::Disk), lies].into_iter().flatten()
 }
 
@@ -294,6 +290,19 @@ mod tests {
                 .starts_with("fault 1: loss is a probability")
         );
         assert!(FaultTable::from_json("{").is_err());
+    }
+
+    #[test]
+    fn the_faults_of_a_node_keep_their_json() {
+        let table = |own: &str| {
+            let entry = format!(r#""id":1,"to":[],"policy":{{}},"own":{own},"since_millis":0"#);
+            FaultTable::from_json(&format!(r#"{{"version":1,"faults":[{{{entry}}}]}}"#))
+        };
+        for json in [r#"{"clock":{"jump":{"millis":-5}}}"#, r#"{"liar":{"lies":["equivocate"]}}"#] {
+            assert_eq!(serde_json::to_string(&table(json).unwrap().faults[0].own).unwrap(), json);
+        }
+        assert!(table(r#"{"disk":{"full":true}}"#).unwrap().disk_faults(0).full);
+        assert_eq!(table(r#"{"liar":{"lies":[]}}"#).unwrap_err(), "fault 1: a liar needs a lie");
     }
 
     fn of_clock(id: u64, clock: ClockFault, since_millis: u64) -> FaultTableEntry {

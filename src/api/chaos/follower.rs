@@ -2,7 +2,7 @@
 //!
 //! The other roles name a fixed set of nodes, and the supervisor resolves them. This one is a
 //! choice, and depends on the command: `kill` needs a follower that runs, `start` one that does
-//! not. A supervisor gets only the ID, so that of any release understands the request.
+//! not. So a supervisor gets only the ID.
 
 use crate::catalog::ParsedFault;
 use crate::client::ClientInjection;
@@ -88,7 +88,8 @@ impl SelectsNodes for FaultSpec {
 
 impl SelectsNodes for ClientInjection {
     fn selectors(&self) -> Vec<NodeSelector> {
-        let has_follower = self.clients.iter().any(|spec| spec.follower.is_some());
+        let mut of_clients = self.clients.iter().flat_map(|it| it.nodes.iter().chain(&it.except));
+        let has_follower = of_clients.any(|selector| *selector == NodeSelector::Follower);
         let mut selectors = self.partition.concat();
         selectors.extend(has_follower.then_some(NodeSelector::Follower));
         selectors
@@ -97,7 +98,11 @@ impl SelectsNodes for ClientInjection {
     fn replace_follower(&mut self, node: NodeId) -> Result<(), InvalidFault> {
         // In a partition with clients, it is the supervisor that refuses a node in two groups.
         self.partition.iter_mut().flatten().try_for_each(|selector| replace([selector], node))?;
-        self.clients.iter_mut().try_for_each(|spec| spec.replace_follower(node))
+        for spec in &mut self.clients {
+            replace(&mut spec.nodes, node)?;
+            spec.except.iter_mut().try_for_each(|selector| replace([selector], node))?;
+        }
+        Ok(())
     }
 }
 

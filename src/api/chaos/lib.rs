@@ -45,7 +45,6 @@ mod invalid_fault;
 pub mod link;
 mod node_selector;
 mod partition;
-pub mod released;
 mod skewed_clock;
 
 pub use clock_fault::ClockFault;
@@ -62,6 +61,11 @@ pub use fault_table::{FaultTable, FaultTableEntry, link_faults};
 pub use invalid_fault::InvalidFault;
 pub use node_selector::NodeSelector;
 pub use skewed_clock::SkewedClock;
+
+/// Path by which the simulator imports [`Fault`].
+pub mod released {
+    pub use crate::Fault;
+}
 
 /// Link in one direction: from, to.
 pub type DirectedLink = (kvraft_types::NodeId, kvraft_types::NodeId);

@@ -10,6 +10,7 @@ use kvraft_types::NodeId;
 /// Single node, or all nodes that have a role when the fault begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
+#[non_exhaustive]
 pub enum NodeSelector {
     Node(NodeId),
     Leader,

@@ -138,8 +138,7 @@ pub struct SnapshotDescription {
     pub bytes: u64,
 }
 
-/// Makes a node take a snapshot, and keep none of the entries that it covers. An older version
-/// keeps them.
+/// Makes a node take a snapshot, and keep none of the entries that it covers.
 pub async fn discard_log(
     node: &NodeClient,
     timeout: Duration,

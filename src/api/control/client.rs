@@ -7,27 +7,18 @@
 use std::future::Future;
 use std::time::Duration;
 
-use super::error::{ControlError, ControlRefusal};
+use super::error::{ControlError, TextField, text};
+use super::json;
 use super::monitoring::{MonitoringRequest, MonitoringStatus, Throughput, VerdictReport};
-use super::payload;
-use super::types::{ClusterStatus, NodeStatus, Stopped};
+use super::refusal::{ControlRefusal, RefusalKind};
+use super::types::Stopped;
 use kvraft_config::Address;
 use kvraft_rpc::{Connection, Limits, connect};
 use kvraft_schema::control_capnp as schema;
 use kvraft_types::NodeId;
 
-/// Name of the supervisor in errors. Its address follows.
-const SUPERVISOR: &str = "the supervisor";
-
 /// Timeout for stopping a program, starting another one and loading its configuration.
 const MONITORING_TIMEOUT: Duration = Duration::from_secs(90);
-
-impl ControlError {
-    /// True if the error is a timeout of a supervisor that accepted the connection.
-    pub fn is_silent_supervisor(&self) -> bool {
-        matches!(self, ControlError::Timeout { who, .. } if who.starts_with(SUPERVISOR))
-    }
-}
 
 /// Timeout of calls that are answered at once.
 pub(super) const SHORT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -56,6 +47,7 @@ pub struct SupervisorClient {
 
 struct ControlChannel<C> {
     who: String,
+    is_supervisor: bool,
     client: C,
     connection: Connection,
 }
@@ -67,15 +59,25 @@ impl<C> std::fmt::Debug for ControlChannel<C> {
 }
 
 impl<C: capnp::capability::FromClientHook> ControlChannel<C> {
-    async fn open(who: &str, address: &Address) -> Result<ControlChannel<C>, ControlError> {
-        let who = format!("{who} at {address}");
+    /// Connects to `node`, or else to the supervisor.
+    async fn open(
+        node: Option<NodeId>,
+        address: &Address,
+    ) -> Result<ControlChannel<C>, ControlError> {
+        let is_supervisor = node.is_none();
+        let who = match node {
+            Some(node) => format!("node {node} at {address}"),
+            None => format!("the supervisor at {address}"),
+        };
         match tokio::time::timeout(SHORT_TIMEOUT, connect(address)).await {
             Ok(Ok(stream)) => {
                 let (client, connection) = Connection::open(stream, Limits::default());
-                Ok(ControlChannel { who, client, connection })
+                Ok(ControlChannel { who, is_supervisor, client, connection })
             }
             Ok(Err(error)) => Err(ControlError::Unreachable { who, why: error.source.to_string() }),
-            Err(_) => Err(ControlError::Timeout { who, millis: SHORT_TIMEOUT.as_millis() }),
+            Err(_) => {
+                Err(ControlError::Timeout { who, millis: SHORT_TIMEOUT.as_millis(), is_supervisor })
+            }
         }
     }
 
@@ -91,34 +93,36 @@ impl<C: capnp::capability::FromClientHook> ControlChannel<C> {
                 Some((_, why)) => ControlError::Refused(why.to_owned().into()),
                 None => ControlError::Broken { who: self.who.clone(), why: error.extra },
             }),
-            Err(_) => {
-                Err(ControlError::Timeout { who: self.who.clone(), millis: deadline.as_millis() })
-            }
+            Err(_) => Err(ControlError::Timeout {
+                who: self.who.clone(),
+                millis: deadline.as_millis(),
+                is_supervisor: self.is_supervisor,
+            }),
         }
     }
 }
 
 /// Converts the field `refused` of a response to an error. An empty text means success.
-pub(super) fn refused(text: capnp::Result<capnp::text::Reader<'_>>) -> Result<(), ControlError> {
-    let malformed = ControlError::malformed("refused");
-    let text = text.map_err(&malformed)?.to_str().map_err(|error| malformed(error.into()))?;
-    match text.is_empty() {
-        true => Ok(()),
-        false => Err(ControlError::Refused(text.to_owned().into())),
-    }
+pub(super) fn refused(why: TextField<'_>) -> Result<(), ControlError> {
+    refused_as(RefusalKind::Other, why)
 }
 
-/// Like `refused`, for calls that the parameter `yes` can force.
-pub(super) fn guarded(
-    text: capnp::Result<capnp::text::Reader<'_>>,
-    guarded: bool,
+/// Like `refused`, for responses that tell only whether the parameter `yes` can force the call.
+pub(super) fn guarded(why: TextField<'_>, is_guarded: bool) -> Result<(), ControlError> {
+    refused_as(if is_guarded { RefusalKind::Guarded } else { RefusalKind::Other }, why)
+}
+
+/// Like `refused`, for responses with the field `refusalKind`.
+pub(super) fn refused_with_kind(
+    why: TextField<'_>,
+    kind: TextField<'_>,
 ) -> Result<(), ControlError> {
-    refused(text).map_err(|error| match error {
-        ControlError::Refused(refusal) => {
-            ControlError::Refused(ControlRefusal { guarded, ..refusal })
-        }
-        other => other,
-    })
+    refused_as(text("refusalKind", kind)?.parse().unwrap_or(RefusalKind::Other), why)
+}
+
+fn refused_as(kind: RefusalKind, why: TextField<'_>) -> Result<(), ControlError> {
+    let why = text("refused", why)?;
+    if why.is_empty() { Ok(()) } else { Err(ControlError::Refused(ControlRefusal::new(kind, why))) }
 }
 
 impl NodeClient {
@@ -136,7 +140,7 @@ impl NodeClient {
 
     /// Connects to the control socket of `node`.
     pub async fn connect(node: NodeId, address: &Address) -> Result<NodeClient, ControlError> {
-        let channel = ControlChannel::open(&format!("node {node}"), address).await?;
+        let channel = ControlChannel::open(Some(node), address).await?;
         Ok(NodeClient { channel })
     }
 
@@ -145,15 +149,7 @@ impl NodeClient {
         who: String,
         (client, connection): (schema::node::Client, Connection),
     ) -> NodeClient {
-        NodeClient { channel: ControlChannel { who, client, connection } }
-    }
-
-    /// Returns the node's status.
-    pub async fn status(&self, deadline: Duration) -> Result<NodeStatus, ControlError> {
-        let request = self.channel.client.status_request();
-        let response = self.channel.call(deadline, request.send().promise).await?;
-        let malformed = ControlError::malformed("status");
-        NodeStatus::read(response.get().map_err(&malformed)?.get_status().map_err(&malformed)?)
+        NodeClient { channel: ControlChannel { who, is_supervisor: false, client, connection } }
     }
 
     /// Asks the node to stop gracefully. Returns when the node accepts no new requests.
@@ -166,7 +162,7 @@ impl NodeClient {
     /// Replaces the node's faults by `table`, the text of `faults.json`.
     pub async fn set_faults(&self, table: &str, deadline: Duration) -> Result<(), ControlError> {
         let mut request = self.channel.client.set_faults_request();
-        payload::write_fault_table_text(table, request.get());
+        request.get().set_table(table);
         let response = self.channel.call(deadline, request.send().promise).await?;
         refused(response.get().map_err(ControlError::malformed("setFaults"))?.get_refused())
     }
@@ -217,16 +213,8 @@ impl SupervisorClient {
 
     /// Connects to the supervisor's socket at `address`.
     pub async fn connect(address: &Address) -> Result<SupervisorClient, ControlError> {
-        let channel = ControlChannel::open(SUPERVISOR, address).await?;
+        let channel = ControlChannel::open(None, address).await?;
         Ok(SupervisorClient { channel })
-    }
-
-    /// Returns the status of the cluster.
-    pub async fn status(&self) -> Result<ClusterStatus, ControlError> {
-        let request = self.channel.client.status_request();
-        let response = self.call(SHORT_TIMEOUT, request.send().promise).await?;
-        let malformed = ControlError::malformed("status");
-        ClusterStatus::read(response.get().map_err(&malformed)?.get_status().map_err(&malformed)?)
     }
 
     /// Stops every node and then the supervisor. `grace` is the time between SIGTERM and SIGKILL;
@@ -253,11 +241,11 @@ impl SupervisorClient {
     /// then, or the status names a problem.
     pub async fn ops(&self, order: &MonitoringRequest) -> Result<MonitoringStatus, ControlError> {
         let mut request = self.supervisor().ops_request();
-        payload::monitoring_request::write(order, request.get());
+        request.get().set_order(json::encode(order));
         let response = self.call(MONITORING_TIMEOUT, request.send().promise).await?;
         let answer = response.get().map_err(ControlError::malformed("ops"))?;
         refused(answer.get_refused())?;
-        Ok(payload::monitoring_status::read(answer)?)
+        json::read("status", answer.get_status())
     }
 
     /// Returns the samples after `after_millis` (Unix time). The supervisor keeps two minutes of
@@ -267,13 +255,13 @@ impl SupervisorClient {
         request.get().set_after_millis(after_millis);
         let response = self.call(SHORT_TIMEOUT, request.send().promise).await?;
         let answer = response.get().map_err(ControlError::malformed("throughput"))?;
-        Ok(payload::throughput::read(answer)?)
+        json::read("moments", answer.get_moments())
     }
 
     /// Reports the result of a trial of the supervisor's cluster.
     pub async fn judged(&self, report: &VerdictReport) -> Result<(), ControlError> {
         let mut request = self.supervisor().judged_request();
-        payload::verdict::write(report, request.get());
+        request.get().set_verdict(json::encode(report));
         let response = self.call(SHORT_TIMEOUT, request.send().promise).await?;
         refused(response.get().map_err(ControlError::malformed("judged"))?.get_refused())
     }

@@ -1,7 +1,6 @@
 //! Conversion between the types of this module and Cap'n Proto.
 
 use super::error::ControlError;
-use super::monitoring::{AlertWindows, SidecarState};
 use super::types::*;
 use super::wire::{Decoded, Wire, in_field, parse};
 use kvraft_schema::control_capnp as schema;
@@ -17,6 +16,7 @@ wire!(NodeStatus in node_status {
     nested(served),
     list(peers, links),
     nodes(voters, learners, outgoing),
+    absent(condition),
 });
 
 wire!(ClusterStatus in cluster_status {
@@ -25,11 +25,12 @@ wire!(ClusterStatus in cluster_status {
     text(name, transport, durability, http_address, build),
     path(directory),
     list(nodes, retired),
+    absent(health, active_faults, without_data),
 });
 
 wire!(NodeState in node_state {
     plain(node, since_millis, restarts, adopted),
-    choice(state, standing),
+    choice(state, intent as standing),
     nonzero(pid, next_start_millis, report_millis),
     text(client, peer, control, http),
     path(log),
@@ -63,7 +64,7 @@ impl Wire for PeerStatus {
     }
 }
 
-/// Gives the released types their conversions as methods.
+/// Gives the types that other crates exchange their conversions as methods.
 macro_rules! public_conversions {
     ($($type:ident in $schema:ident,)*) => {$(
         impl $type {
@@ -74,7 +75,7 @@ macro_rules! public_conversions {
 
             /// Reads the value from a Cap'n Proto message.
             pub fn read(from: schema::$schema::Reader<'_>) -> Result<$type, ControlError> {
-                Wire::read(from).map_err(|error| in_field(stringify!($schema), error).into())
+                Wire::read(from).map_err(|error| in_field(stringify!($schema), error))
             }
         }
     )*};
@@ -83,7 +84,6 @@ macro_rules! public_conversions {
 public_conversions! {
     NodeStatus in node_status,
     ClusterStatus in cluster_status,
-    NodeState in node_state,
     Stopped in stopped,
     SnapshotResult in taken,
 }
@@ -103,16 +103,12 @@ macro_rules! same_variants {
             }
         }
 
-        scalars! { $twin as $schema: |value| (*value).into(), |_, raw| Ok(raw.into()); }
+        scalars! { $twin as $schema: |value| (*value).into(), Into::into; }
     };
 }
 
 same_variants!(Action, schema::supervisor::Action, { Start, Stop, Kill, Pause, Resume, Restart });
 same_variants!(MembershipIntent, schema::node_state::Standing, { Member, Joining, Leaving });
-same_variants!(AlertWindows, schema::AlertWindows, { Usual, Short });
-same_variants!(SidecarState, schema::sidecar_status::State, {
-    Starting, Running, BackingOff, Stopping,
-});
 same_variants!(State, schema::node_state::State, {
     Starting, Running, Unresponsive, Paused, Stopping, Stopped, BackingOff, CrashLooping,
 });

@@ -1,5 +1,6 @@
 //! Errors of the control interface, and checked reads of single fields.
 
+use crate::refusal::ControlRefusal;
 use kvraft_types::NodeId;
 
 /// Beginning of the error with which a node refuses a caller. Such a request had no effect.
@@ -7,13 +8,14 @@ pub const NOT_ALLOWED: &str = "not allowed: ";
 
 /// Error of a call to a node or a supervisor.
 #[derive(Clone, Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum ControlError {
     /// No process listens at the address.
     #[error("cannot reach {who}: {why}")]
     Unreachable { who: String, why: String },
     /// The process accepted the connection but did not respond in time.
     #[error("{who} did not answer within {millis} ms")]
-    Timeout { who: String, millis: u128 },
+    Timeout { who: String, millis: u128, is_supervisor: bool },
     /// The request was refused and had no effect.
     #[error("{0}")]
     Refused(ControlRefusal),
@@ -29,44 +31,21 @@ pub enum ControlError {
 }
 
 impl ControlError {
+    /// True if the error is a timeout of a supervisor that accepted the connection.
+    pub fn is_silent_supervisor(&self) -> bool {
+        matches!(self, ControlError::Timeout { is_supervisor: true, .. })
+    }
+
     pub(super) fn malformed(field: &'static str) -> impl Fn(capnp::Error) -> ControlError {
         move |error| ControlError::Malformed { field, why: error.to_string() }
     }
 }
 
-/// Reason why a request was refused.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ControlRefusal {
-    pub why: String,
-    /// True if only a safety check refused the request. A client can force it with `yes`.
-    pub guarded: bool,
-}
-
-impl From<String> for ControlRefusal {
-    fn from(why: String) -> ControlRefusal {
-        ControlRefusal { why, guarded: false }
-    }
-}
-
-impl std::fmt::Display for ControlRefusal {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.why)
-    }
-}
-
-pub(super) type TextField<'a> = capnp::Result<capnp::text::Reader<'a>>;
+pub(crate) type TextField<'a> = capnp::Result<capnp::text::Reader<'a>>;
 
 pub(super) fn text(field: &'static str, reader: TextField<'_>) -> Result<String, ControlError> {
     let to_error = ControlError::malformed(field);
     reader.map_err(&to_error)?.to_string().map_err(|error| to_error(error.into()))
-}
-
-/// Reads a text that is empty if the value is absent.
-pub(crate) fn optional(
-    field: &'static str,
-    reader: TextField<'_>,
-) -> Result<Option<String>, ControlError> {
-    Ok(Some(text(field, reader)?).filter(|text| !text.is_empty()))
 }
 
 /// Returns the error for a variant that only a newer schema has.

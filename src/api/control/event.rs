@@ -6,14 +6,15 @@
 use serde::{Deserialize, Serialize};
 use strum::{Display, EnumIter, EnumString, IntoEnumIterator, IntoStaticStr};
 
-use crate::error::{ControlError, optional, optional_node, text};
-use crate::payload::working::{read_event_fault, write_event_fault};
+use crate::error::{ControlError, optional_node, text};
+use crate::json;
 use kvraft_chaos::Fault;
 use kvraft_schema::control_capnp as schema;
 use kvraft_types::NodeId;
 
 /// Event in the history of a cluster.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Event {
     /// Sequence number, starting at 1 and consecutive for the lifetime of the cluster's directory.
     pub sequence: u64,
@@ -36,6 +37,7 @@ pub struct Event {
 #[derive(Clone, Debug, PartialEq, Eq, Display, EnumIter, EnumString, Serialize, Deserialize)]
 #[strum(serialize_all = "kebab-case")]
 #[serde(from = "String", into = "String")]
+#[non_exhaustive]
 pub enum EventKind {
     AlertFires,
     AlertOver,
@@ -108,6 +110,7 @@ impl From<EventKind> for String {
 /// Reason why an event happened, as far as programs must know it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, EnumString, IntoStaticStr)]
 #[strum(serialize_all = "kebab-case")]
+#[non_exhaustive]
 pub enum Cause {
     /// The supervisor was asked to start, kill, pause or resume the node.
     Request,
@@ -122,9 +125,9 @@ pub enum Cause {
 }
 
 impl Cause {
-    /// Returns the cause that is recorded as `word`. The releases up to 504835f recorded none, so
-    /// their sentences must tell it. These sentences never change, whatever this version writes.
-    pub fn of_record(word: Option<&str>, kind: &EventKind, detail: &str) -> Cause {
+    /// Returns the cause that a line of `events.jsonl` has as `word`. In a stored line without one,
+    /// the sentence must tell it. Those sentences are fixed, whatever this version writes.
+    fn of_record(word: Option<&str>, kind: &EventKind, detail: &str) -> Cause {
         use EventKind::{FaultEnded, NodeKilled, NodePaused, NodeResumed, NodeStarted};
         if let Some(word) = word {
             return word.parse().unwrap_or_default();
@@ -147,6 +150,20 @@ struct Line<E> {
 }
 
 impl Event {
+    /// Returns an event of the whole cluster, without a number, a cause, a detail or a fault.
+    pub fn new(time_millis: u64, kind: EventKind) -> Event {
+        let cause = Cause::Other;
+        Event {
+            sequence: 0,
+            time_millis,
+            node: None,
+            kind,
+            cause,
+            detail: String::new(),
+            fault: None,
+        }
+    }
+
     /// Returns the event as a line of `events.jsonl`, without the line break.
     pub fn to_line(&self) -> serde_json::Result<Vec<u8>> {
         let cause = Some(<&str>::from(self.cause).to_owned());
@@ -168,23 +185,21 @@ impl Event {
         to.set_cause(<&str>::from(self.cause));
         to.set_detail(self.detail.as_str());
         if let Some(fault) = &self.fault {
-            write_event_fault(fault, to);
+            to.set_fault(json::encode(fault));
         }
     }
 
     /// Reads the event from a Cap'n Proto message.
     pub fn read(from: schema::event::Reader<'_>) -> Result<Event, ControlError> {
-        let kind = EventKind::from(text("kind", from.get_kind())?);
-        let detail = text("detail", from.get_detail())?;
-        let cause = optional("cause", from.get_cause())?;
+        let fault = from.has_fault().then(|| json::read("fault", from.get_fault()));
         Ok(Event {
             sequence: from.get_sequence(),
             time_millis: from.get_time_millis(),
             node: optional_node(from.get_node()),
-            cause: Cause::of_record(cause.as_deref(), &kind, &detail),
-            kind,
-            detail,
-            fault: read_event_fault(from)?.map(Box::new),
+            kind: text("kind", from.get_kind())?.into(),
+            cause: text("cause", from.get_cause())?.parse().unwrap_or_default(),
+            detail: text("detail", from.get_detail())?,
+            fault: fault.transpose()?,
         })
     }
 }
@@ -192,6 +207,8 @@ impl Event {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use kvraft_chaos::{ClusterView, FaultId, FaultSpec, Injection, NodeSelector};
+    use kvraft_consensus::FaultModel;
 
     fn older(kind: &str, detail: &str) -> Event {
         let line = serde_json::json!({
@@ -225,6 +242,20 @@ mod tests {
             event.write(message.init_root());
             assert_eq!(Event::read(message.get_root_as_reader().unwrap()).unwrap(), event);
         }
+    }
+
+    #[test]
+    fn the_retired_field_of_a_message_is_ignored() {
+        let view = ClusterView { all: [1, 2].map(NodeId).into(), ..ClusterView::default() };
+        let spec = FaultSpec::Isolate { nodes: vec![NodeSelector::Node(NodeId(1))] };
+        let fault = Injection::new(spec, "").start(FaultId(1), &view, FaultModel::Crash, 0);
+        let fault = Some(Box::new(fault.unwrap()));
+        let event = Event { fault, cause: Cause::Healed, ..Event::new(5, EventKind::FaultEnded) };
+        let mut message = capnp::message::Builder::new_default();
+        let mut root = message.init_root::<schema::event::Builder<'_>>();
+        event.write(root.reborrow());
+        root.reborrow().init_retired().init_as::<schema::retired::Builder<'_>>().set_node(7);
+        assert_eq!(Event::read(root.into_reader()).unwrap(), event);
     }
 
     #[test]

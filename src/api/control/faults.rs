@@ -6,12 +6,13 @@ use serde::{Deserialize, Serialize};
 
 use super::client::{ACTION_TIMEOUT, SupervisorClient, refused};
 use super::error::ControlError;
-use super::{Action, State, payload};
+use super::{Action, State, json};
 use kvraft_chaos::{Fault, FaultId, Healed};
 use kvraft_types::NodeId;
 
 /// Fault that was injected.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct InjectionResult {
     pub fault: Fault,
     /// Warning for the operator.
@@ -20,8 +21,15 @@ pub struct InjectionResult {
     pub unheard: Vec<NodeId>,
 }
 
+impl InjectionResult {
+    pub fn new(fault: Fault, warning: Option<String>, unheard: Vec<NodeId>) -> InjectionResult {
+        InjectionResult { fault, warning, unheard }
+    }
+}
+
 /// Result of `heal`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct HealResult {
     pub healed: Vec<Healed>,
     /// Nodes that are alive but did not respond. The faults end for them once they do.
@@ -29,6 +37,13 @@ pub struct HealResult {
     /// Nodes that an operator had paused and that run again.
     #[serde(default)]
     pub resumed: Vec<NodeId>,
+}
+
+impl HealResult {
+    /// Returns a result in which no node was resumed.
+    pub fn new(healed: Vec<Healed>, unheard: Vec<NodeId>) -> HealResult {
+        HealResult { healed, unheard, resumed: Vec::new() }
+    }
 }
 
 pub(crate) fn nodes(
@@ -48,8 +63,8 @@ impl SupervisorClient {
         let response = self.call(ACTION_TIMEOUT, request.send().promise).await?;
         let answer = response.get().map_err(ControlError::malformed("heal"))?;
         refused(answer.get_refused())?;
-        let (healed, unheard) = (payload::healed::read(answer)?, nodes(answer.get_unheard())?);
-        Ok(HealResult { healed, unheard, resumed: Vec::new() })
+        let healed = json::read("healed", answer.get_healed())?;
+        Ok(HealResult::new(healed, nodes(answer.get_unheard())?))
     }
 
     /// Ends all faults and resumes the nodes that an operator paused, so that no node stays

@@ -19,6 +19,7 @@
 #[macro_use]
 mod wire;
 
+mod adapters;
 mod admin;
 pub mod call_record;
 mod client;
@@ -28,37 +29,35 @@ mod event;
 mod faults;
 pub mod health;
 mod hold;
+pub mod json;
 mod monitoring;
 pub mod named_clients;
 pub mod own_view;
-#[doc(hidden)]
-pub mod payload;
 mod refusal;
 pub mod relay;
-pub mod released;
 mod remote;
-pub mod requests;
+mod requests;
 pub mod service_monitor;
+mod status;
 mod traffic;
 mod types;
 
+pub use adapters::{Refused, RequestError, payload};
 pub use admin::{
     MAX_CHANGES, MAX_CHUNK, SnapshotClient, SnapshotDescription, admin_timeout, discard_log,
     read_changes, write_outcome,
 };
 pub use client::{MAX_GRACE, NodeClient, SupervisorClient};
-pub use error::NOT_ALLOWED;
-pub use error::{ControlError, ControlRefusal};
+pub use error::{ControlError, NOT_ALLOWED};
 pub use event::{Cause, Event, EventKind};
 pub use faults::{EndedFault, HealResult, InjectionResult};
 pub use hold::{HeldNode, IN_FLIGHT_FILE, saved_messages_file};
-pub use kvraft_health::Health;
-pub use monitoring::Throughput;
-pub use monitoring::VerdictReport;
+pub use kvraft_health::{Health, HealthReport, Problem, ProblemKind};
 pub use monitoring::{
     AlertWindows, FiringAlert, MonitoringRequest, MonitoringStatus, SidecarState, SidecarStatus,
+    Throughput, VerdictReport,
 };
-pub use refusal::{RefusalKind, Refused, RequestError};
+pub use refusal::{ControlRefusal, RefusalKind};
 pub use remote::MemberAddress;
 pub use traffic::{LinkTraffic, ServedRequests};
 pub use types::{

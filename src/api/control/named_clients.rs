@@ -9,7 +9,8 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
 use crate::client::{ACTION_TIMEOUT, SupervisorClient, guarded};
-use crate::error::{ControlError, text};
+use crate::error::ControlError;
+use crate::json;
 use crate::relay::{ClientTraffic, Ports, Recording};
 use kvraft_chaos::client::{ClientFault, ClientInjection};
 use kvraft_chaos::{Fault, FaultId};
@@ -58,37 +59,20 @@ impl ClientInjectionResult {
     }
 }
 
-/// Returns `None` if the supervisor is of a version without named clients.
-async fn try_call<T: DeserializeOwned>(
-    supervisor: &SupervisorClient,
-    request: &ClientsRequest,
-) -> Result<Option<T>, ControlError> {
-    let invalid =
-        |why: serde_json::Error| ControlError::Malformed { field: "clients", why: why.to_string() };
-    let mut call = supervisor.supervisor().clients_request();
-    call.get().set_request(serde_json::to_string(request).map_err(invalid)?);
-    let response = supervisor.call(ACTION_TIMEOUT, async {
-        match call.send().promise.await {
-            Err(error) if error.kind == capnp::ErrorKind::Unimplemented => Ok(None),
-            other => other.map(Some),
-        }
-    });
-    let Some(response) = response.await? else { return Ok(None) };
-    let answer = response.get().map_err(ControlError::malformed("clients"))?;
-    guarded(answer.get_refused(), answer.get_guarded())?;
-    serde_json::from_str(&text("clients", answer.get_response())?).map(Some).map_err(invalid)
-}
-
 async fn call<T: DeserializeOwned>(
     supervisor: &SupervisorClient,
     request: ClientsRequest,
 ) -> Result<T, ControlError> {
-    let why = "the running supervisor is too old for named clients: take the cluster down and up";
-    try_call(supervisor, &request).await?.ok_or(ControlError::Refused(why.to_owned().into()))
+    let mut call = supervisor.supervisor().clients_request();
+    call.get().set_request(json::encode(&request));
+    let response = supervisor.call(ACTION_TIMEOUT, call.send().promise).await?;
+    let answer = response.get().map_err(ControlError::malformed("clients"))?;
+    guarded(answer.get_refused(), answer.get_guarded())?;
+    json::read("clients", answer.get_response())
 }
 
 pub async fn status(supervisor: &SupervisorClient) -> Result<ClientsStatus, ControlError> {
-    Ok(try_call(supervisor, &ClientsRequest::Status).await?.unwrap_or_default())
+    call(supervisor, ClientsRequest::Status).await
 }
 
 /// Creates a client unless it exists, and returns its address for each node.

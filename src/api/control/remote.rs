@@ -28,7 +28,7 @@ impl NodeClient {
     }
 
     /// Uses a connection to a node's port for clients, where only a part of the calls is allowed.
-    /// Returns `None` if the node's version offers none of them there. Has no timeout of its own.
+    /// Has no timeout of its own.
     pub async fn over_client_port(
         who: String,
         socket: Socket,
@@ -44,21 +44,15 @@ impl NodeClient {
         };
         match admin.await {
             Ok(node) => Ok(Some(NodeClient::over(who, (node, connection)))),
-            Err(error) if error.kind == capnp::ErrorKind::Unimplemented => Ok(None),
             Err(error) if error.extra.is_empty() => Err(error.to_string()),
             Err(error) => Err(error.extra.replace("remote exception: ", "")),
         }
     }
 
-    /// Returns the members of the node's latest configuration. An older version returns none.
+    /// Returns the members of the node's latest configuration.
     pub async fn members(&self) -> Result<Vec<MemberAddress>, ControlError> {
-        let answer = async {
-            match self.client().members_request().send().promise.await {
-                Err(error) if error.kind == capnp::ErrorKind::Unimplemented => Ok(None),
-                other => other.map(Some),
-            }
-        };
-        let Some(response) = self.call(SHORT_TIMEOUT, answer).await? else { return Ok(Vec::new()) };
+        let request = self.client().members_request();
+        let response = self.call(SHORT_TIMEOUT, request.send().promise).await?;
         let list = response.get().and_then(|it| it.get_members());
         let members = list.map_err(ControlError::malformed("members"))?.iter().map(|member| {
             Ok(MemberAddress {

@@ -1,5 +1,6 @@
 use super::*;
 use kvraft_config::{Durability, SlowMotion, Transport};
+use kvraft_health::Condition;
 use kvraft_schema::control_capnp as schema;
 use kvraft_types::{ClusterId, LogIndex, NodeId, Revision, Term};
 
@@ -56,6 +57,7 @@ pub(crate) fn report() -> NodeStatus {
         served: ServedRequests { reads: 1, writes: 2, failed: 3, commits: 4, commit_micros: 5 },
         durability: Durability::FsyncDropUnsynced,
         build: "0.1.0".into(),
+        condition: None,
     }
 }
 
@@ -92,13 +94,16 @@ fn cluster() -> ClusterStatus {
             problem: Some("died".into()),
             report: Some(report()),
             report_millis: Some(6),
-            standing: MembershipIntent::Leaving,
+            intent: MembershipIntent::Leaving,
             progress: Some("waits".into()),
         }],
         retired: vec![Retired { node: NodeId(2), since_millis: 3, purged: true }],
         faults: 3,
         slow: SlowMotion(20),
         build: "0.1.0".into(),
+        health: HealthReport::default(),
+        active_faults: Vec::new(),
+        without_data: Vec::new(),
     }
 }
 
@@ -115,12 +120,44 @@ fn a_cluster_status_survives_the_wire_and_json() {
 }
 
 #[test]
+fn health_is_in_the_response_but_not_in_the_json_of_a_status() {
+    let mut status = ClusterStatus { without_data: vec![NodeId(3)], ..cluster() };
+    status.health = health::judge_with_faults(&status);
+    assert!(!status.health.problems.is_empty());
+    let mut message = capnp::message::Builder::new_default();
+    status.write_response(message.init_root());
+    let read = ClusterStatus::read_response(message.get_root_as_reader().unwrap());
+    assert_eq!(read.unwrap(), status);
+    assert_eq!(json::encode(&status), json::encode(&cluster()));
+
+    let condition = Some(Condition { lacks_memory: true, ..Condition::default() });
+    let status = NodeStatus { condition, ..report() };
+    let mut message = capnp::message::Builder::new_default();
+    status.write_response(message.init_root());
+    assert_eq!(NodeStatus::read_response(message.get_root_as_reader().unwrap()).unwrap(), status);
+    assert_eq!(json::encode(&status), json::encode(&report()));
+}
+
+#[test]
+fn the_kind_of_a_refusal_does_not_depend_on_its_sentence() {
+    let kind =
+        |why: &str, word: &str| match client::refused_with_kind(Ok(why.into()), Ok(word.into())) {
+            Err(ControlError::Refused(refusal)) => Some(refusal.kind),
+            _ => None,
+        };
+    assert_eq!(kind("other words", "no-such-node"), Some(RefusalKind::NoSuchNode));
+    assert_eq!(kind("other words", "guarded"), Some(RefusalKind::Guarded));
+    assert_eq!(kind("there is no node 9", "of-a-newer-version"), Some(RefusalKind::Other));
+    assert_eq!(kind("", ""), None);
+}
+
+#[test]
 fn absent_fields_round_trip() {
     let mut before = cluster();
     let node = &mut before.nodes[0];
     (node.last_exit, node.next_start_millis, node.problem) = (None, None, None);
     (node.report, node.report_millis, node.pid) = (None, None, Some(1));
-    (node.standing, node.progress) = (MembershipIntent::Member, None);
+    (node.intent, node.progress) = (MembershipIntent::Member, None);
     let mut message = capnp::message::Builder::new_default();
     before.write(message.init_root());
     let read = message.get_root_as_reader::<schema::cluster_status::Reader<'_>>().unwrap();
@@ -133,11 +170,8 @@ fn every_state_and_action_round_trips() {
         assert_eq!(State::from(schema::node_state::State::from(*state)), *state);
         assert_eq!(state.as_str().parse(), Ok(*state));
     }
-    for standing in MembershipIntent::ALL {
-        assert_eq!(
-            MembershipIntent::from(schema::node_state::Standing::from(*standing)),
-            *standing
-        );
+    for intent in MembershipIntent::ALL {
+        assert_eq!(MembershipIntent::from(schema::node_state::Standing::from(*intent)), *intent);
     }
     for action in Action::ALL {
         assert_eq!(Action::from(schema::supervisor::Action::from(*action)), *action);

@@ -7,11 +7,12 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 
 use super::traffic::{LinkTraffic, ServedRequests};
-use kvraft_chaos::ClusterView;
+use kvraft_chaos::{ClusterView, Fault};
 use kvraft_config::{Address, Durability, SlowMotion, Transport};
 use kvraft_consensus::{Algorithm, FaultModel};
 use kvraft_evidence::evidence_file;
 use kvraft_evidence::keys::public_keys_file;
+use kvraft_health::{Condition, HealthReport};
 use kvraft_types::{ClusterId, LogIndex, NodeId, Revision, Term};
 
 /// Declares an enum whose variants each have one stable word, which is the same in the schema, in
@@ -38,7 +39,9 @@ macro_rules! words {
 
 words! {
     /// Raft role of a node, as the node reports it.
+    #[derive(Default)]
     Role {
+        #[default]
         Follower = "follower",
         PreCandidate = "pre-candidate",
         Candidate = "candidate",
@@ -128,7 +131,8 @@ words! {
 }
 
 /// Status of a node, as the node reports it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct NodeStatus {
     pub node: NodeId,
     pub cluster: ClusterId,
@@ -185,6 +189,10 @@ pub struct NodeStatus {
     /// Client requests served since the process started.
     #[serde(default)]
     pub served: ServedRequests,
+    /// Facts from which the node's health is judged. A supervisor passes on only its
+    /// [judgement](ClusterStatus::health), so they are `None` in the status of a cluster.
+    #[serde(skip)]
+    pub condition: Option<Condition>,
 }
 
 impl NodeStatus {
@@ -213,7 +221,8 @@ pub struct PeerStatus {
 }
 
 /// Status of the cluster, as the supervisor reports it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct ClusterStatus {
     pub name: String,
     pub cluster: ClusterId,
@@ -242,6 +251,15 @@ pub struct ClusterStatus {
     pub slow: SlowMotion,
     /// Version of the supervisor's program.
     pub build: String,
+    /// Health of the cluster, with the reasons if it is not ready.
+    #[serde(skip)]
+    pub health: HealthReport,
+    /// Active faults of nodes and links, except those of drills.
+    #[serde(skip)]
+    pub active_faults: Vec<Fault>,
+    /// Nodes that cannot start, because their files are gone.
+    #[serde(skip)]
+    pub without_data: Vec<NodeId>,
 }
 
 /// Node that was removed from its cluster. Its id is never reused.
@@ -274,6 +292,32 @@ pub struct SnapshotResult {
 }
 
 impl ClusterStatus {
+    /// Returns the status of a cluster that has no nodes.
+    pub fn new(cluster: ClusterId, http_address: SocketAddr) -> ClusterStatus {
+        ClusterStatus {
+            name: String::new(),
+            cluster,
+            directory: PathBuf::new(),
+            transport: Transport::default(),
+            durability: Durability::default(),
+            supervisor_pid: 0,
+            http_address,
+            leader: None,
+            term: Term(0),
+            ready: false,
+            foreground: false,
+            since_millis: 0,
+            nodes: Vec::new(),
+            retired: Vec::new(),
+            faults: 0,
+            slow: SlowMotion(1),
+            build: String::new(),
+            health: HealthReport::default(),
+            active_faults: Vec::new(),
+            without_data: Vec::new(),
+        }
+    }
+
     /// Returns the state of `node`, if the cluster has a node with this id.
     pub fn node(&self, node: NodeId) -> Option<&NodeState> {
         self.nodes.iter().find(|state| state.node == node)
@@ -312,6 +356,7 @@ impl ClusterStatus {
 
 /// State of a node, as the supervisor sees it, running or not.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct NodeState {
     pub node: NodeId,
     pub state: State,
@@ -340,12 +385,44 @@ pub struct NodeState {
     pub report: Option<NodeStatus>,
     /// Unix time of `report`.
     pub report_millis: Option<u64>,
-    pub standing: MembershipIntent,
+    #[serde(rename = "standing")]
+    pub intent: MembershipIntent,
     /// Progress of a membership change that is under way.
     pub progress: Option<String>,
 }
 
 impl NodeState {
+    /// Returns the state of a member that has never run.
+    pub fn new(
+        node: NodeId,
+        client: Address,
+        peer: Address,
+        control: Address,
+        http: SocketAddr,
+    ) -> NodeState {
+        NodeState {
+            node,
+            state: State::Stopped,
+            pid: None,
+            since_millis: 0,
+            restarts: 0,
+            last_exit: None,
+            client,
+            peer,
+            control,
+            http,
+            grpc: None,
+            log: PathBuf::new(),
+            adopted: false,
+            next_start_millis: None,
+            problem: None,
+            report: None,
+            report_millis: None,
+            intent: MembershipIntent::Member,
+            progress: None,
+        }
+    }
+
     /// True if the node runs and has caught up with a leader.
     pub fn is_ready(&self) -> bool {
         self.state == State::Running && self.report.as_ref().is_some_and(|report| report.ready)

@@ -1,4 +1,4 @@
-//! Facts about its health that a member reports beside its status.
+//! Facts about its health that a member reports with its status.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -9,7 +9,7 @@ use crate::ElectionTimeout;
 use kvraft_consensus::speed::{Handover, Impairment};
 use kvraft_types::{LogIndex, NodeId, Revision};
 
-/// Facts about its health that a member reports. A node of an older version reports none.
+/// Facts about its health that a member reports.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Condition {

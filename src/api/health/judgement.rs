@@ -44,7 +44,7 @@ pub struct MemberObservation {
     /// False if an operator has stopped the member.
     pub should_run: bool,
     pub is_disk_full: bool,
-    /// `None` if the member does not respond, or is too old to report one.
+    /// `None` if the member does not respond.
     pub condition: Option<Condition>,
     /// `None` if the member answers, or if the observer can see its process.
     pub silence: Option<Silence>,

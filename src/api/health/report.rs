@@ -8,7 +8,7 @@ use crate::ElectionTimeout;
 use kvraft_types::NodeId;
 
 /// Health of a cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Health {
     /// All nodes are ready.
@@ -16,6 +16,7 @@ pub enum Health {
     /// Reads and writes are served, but some nodes are not ready.
     Degraded { ready: usize, nodes: usize },
     /// Puts or gets fail at every node.
+    #[default]
     NotReady,
 }
 
@@ -41,7 +42,7 @@ impl fmt::Display for Health {
 }
 
 /// Health of a cluster, with its reasons.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct HealthReport {
     pub health: Health,
@@ -56,15 +57,12 @@ pub struct HealthReport {
     #[serde(default)]
     pub grown_timeouts: Vec<ElectionTimeout>,
     /// Size of the member that is closest to its quota.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fullest: Option<crate::DatabaseSize>,
     /// Members that follow a leader and can store entries, so that a quorum can count on them.
-    #[doc(hidden)]
     #[serde(default)]
     pub working: Vec<NodeId>,
     /// Counters of the members that have taken a rare path.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rare_paths: Vec<(NodeId, crate::RarePaths)>,
 }
@@ -126,20 +124,20 @@ pub enum ProblemKind {
     /// A node does not run, does not respond or has not caught up.
     NodeNotReady,
     /// A member of etcd has no room for a put, but no put has raised the alarm yet.
-    OverQuota = 9,
+    OverQuota,
     /// A node cannot be reached from here, and nothing shows that it is down.
-    Unreachable = 10,
+    Unreachable,
     /// A node serves its clients, but is much slower than another one.
-    Slow = 11,
+    Slow,
     /// A node refuses writes, because its data has reached its memory limit.
-    OutOfMemory = 12,
+    OutOfMemory,
     /// A node is so busy that it fails the requests of a modest client.
-    Overloaded = 13,
+    Overloaded,
     /// Requests fail at a node, and no known cause explains it.
-    Failing = 14,
-    /// Problem that only a newer version knows. It keeps its released number.
+    Failing,
+    /// Problem that only a newer version knows.
     #[serde(other)]
-    Other = 8,
+    Other,
 }
 
 impl ProblemKind {

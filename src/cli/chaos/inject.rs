@@ -17,7 +17,7 @@ use kvraft_chaos::client::{ClientFaultKind, ClientInjection};
 use kvraft_chaos::follower::SelectsNodes;
 use kvraft_chaos::{FaultId, FaultSpec, Injection, NodeSelector};
 use kvraft_control::named_clients::{self, check_known};
-use kvraft_control::{ControlError, InjectionResult, State, SupervisorClient, requests};
+use kvraft_control::{ControlError, InjectionResult, State, SupervisorClient};
 use kvraft_supervisor::launch::with_leader;
 use kvraft_types::NodeId;
 
@@ -41,8 +41,10 @@ async fn run(global: &Global, command: FaultArgs) -> CommandResult {
     let by = by.unwrap_or_else(current_user);
     let needs_leader = spec.needs_leader();
     let injected = match spec {
-        ParsedFault::Nodes(wish) => {
-            let injection = Injection { wish, flap, duration_millis, by, blind: false };
+        ParsedFault::Nodes(spec) => {
+            let mut injection = Injection::new(spec, by);
+            injection.flap = flap;
+            injection.duration_millis = duration_millis;
             inject_into_nodes(global, &supervisor, &injection, yes).await
         }
         ParsedFault::Clients(parts) => {
@@ -91,7 +93,7 @@ async fn inject_into_nodes(
     injection: &Injection,
     yes: bool,
 ) -> Result<(), Failure> {
-    let inject = || requests::inject(supervisor, injection, yes);
+    let inject = || supervisor.inject(injection, yes);
     report(global, &with_progress(supervisor, inject).await?)
 }
 
@@ -117,7 +119,7 @@ async fn inject_into_clients(
         && let Some(login) = global.login.get()?
     {
         // The login must not suffer the faults of the client that the environment names.
-        let direct = Global { remote: Default::default(), ..global.clone() };
+        let direct = global.without_endpoints();
         let etcd =
             etcd_connection::client(&direct, &EtcdConnectOptions { timeout: LOGIN_TIMEOUT })?;
         token = Some(etcd.authenticate(&login).await?);
@@ -161,7 +163,7 @@ fn report(global: &Global, injected: &InjectionResult) -> Result<(), Failure> {
     let span = describe_span(span);
     let summary = format!("fault {}: {fault}, {span}", fault.id);
     warn(&injected.warning, &injected.unheard);
-    if matches!(&fault.wish, FaultSpec::Partition { groups } if groups.len() == 1) {
+    if matches!(&fault.spec, FaultSpec::Partition { groups } if groups.len() == 1) {
         report_single_group(global, &summary, fault.id);
     }
     match global.output {

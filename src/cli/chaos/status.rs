@@ -11,7 +11,6 @@ use crate::failure::CommandResult;
 use crate::output::{self, Format, Table};
 use kvraft_chaos::Fault;
 use kvraft_control::named_clients::{self, ClientsStatus};
-use kvraft_control::requests;
 use kvraft_diagnosis::unlisted_faults;
 
 /// Show active faults: their start, their end and their origin
@@ -44,7 +43,7 @@ pub fn job(command: Status) -> Job {
 
 async fn run(global: &Global) -> CommandResult {
     let supervisor = global.cluster().supervisor().await?;
-    let faults = requests::faults(&supervisor).await?;
+    let faults = supervisor.faults().await?;
     let named = named_clients::status(&supervisor).await?;
     let (active, ended): (Vec<_>, Vec<_>) =
         named.client_faults.iter().partition(|it| it.ended_millis.is_none());

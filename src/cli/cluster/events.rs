@@ -9,7 +9,7 @@ use crate::common::job::{Job, Needs};
 use crate::common::units::timestamp;
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format};
-use kvraft_control::{Event, requests};
+use kvraft_control::Event;
 
 /// Maximum time for which the supervisor may hold a request if there are no new events.
 const LONG_POLL_TIMEOUT: Duration = Duration::from_secs(20);
@@ -54,7 +54,7 @@ async fn run(global: &Global, command: Events) -> CommandResult {
         output::note(format!("events begin with this command; for earlier ones: {logs}"));
     }
     let supervisor = global.cluster().supervisor().await?;
-    let events = requests::events(&supervisor, 0, command.lines, Duration::ZERO).await?;
+    let events = supervisor.events(0, command.lines, Duration::ZERO).await?;
     let mut last = events.last().map_or(0, |event| event.sequence);
     if global.output == Format::Json && !command.follow {
         output::json(&ClusterEventsOutput { events })?;
@@ -65,7 +65,7 @@ async fn run(global: &Global, command: Events) -> CommandResult {
         return Ok(0);
     }
     loop {
-        for event in requests::events(&supervisor, last, PAGE_SIZE, LONG_POLL_TIMEOUT).await? {
+        for event in supervisor.events(last, PAGE_SIZE, LONG_POLL_TIMEOUT).await? {
             print(global, &event)?;
             last = last.max(event.sequence);
         }

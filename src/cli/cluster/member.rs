@@ -234,7 +234,8 @@ struct MemberOutput {
 struct MemberRow {
     node: NodeId,
     role: &'static str,
-    standing: Option<MembershipIntent>,
+    #[serde(rename = "standing")]
+    intent: Option<MembershipIntent>,
     state: Option<State>,
     address: Option<Address>,
     host: Option<HostPort>,
@@ -300,7 +301,7 @@ fn rows(status: &ClusterStatus, view: Option<&NodeStatus>) -> Vec<MemberRow> {
         rows.push(MemberRow {
             node: id,
             role,
-            standing: Some(node.standing),
+            intent: Some(node.intent),
             state: Some(node.state),
             address: Some(node.peer.clone()),
             host: None,
@@ -321,7 +322,7 @@ fn rows(status: &ClusterStatus, view: Option<&NodeStatus>) -> Vec<MemberRow> {
     rows.extend(unmanaged.into_iter().map(|(node, role)| MemberRow {
         node,
         role,
-        standing: None,
+        intent: None,
         state: None,
         address: None,
         host: None,
@@ -334,7 +335,7 @@ fn rows(status: &ClusterStatus, view: Option<&NodeStatus>) -> Vec<MemberRow> {
     rows.extend(status.retired.iter().map(|retired| MemberRow {
         node: retired.node,
         role: "retired",
-        standing: None,
+        intent: None,
         state: None,
         address: None,
         host: None,
@@ -372,9 +373,9 @@ fn print_table(status: &ClusterStatus, rows: &[MemberRow]) -> Result<(), Failure
 /// Describes the membership of a node unless it is an ordinary member.
 fn membership(row: &MemberRow) -> String {
     let progress = row.progress.as_ref().map_or(String::new(), |text| format!(": {text}"));
-    match (row.standing, row.retired_since_millis) {
+    match (row.intent, row.retired_since_millis) {
         (Some(MembershipIntent::Member), _) if row.progress.is_none() => String::new(),
-        (Some(standing), _) => format!("{standing}{progress}"),
+        (Some(intent), _) => format!("{intent}{progress}"),
         (None, Some(millis)) => {
             let data = if row.purged { "data purged" } else { "data kept" };
             format!("removed {} ago, {data}", short_duration(since(millis)))

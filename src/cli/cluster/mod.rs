@@ -27,12 +27,5 @@ pub mod tls;
 pub mod up;
 pub mod wait;
 
-use super::Global;
-
 pub use status::endpoint as short_address;
 pub use up::warn_about_size;
-
-/// Returns the options for a command that ignores the endpoints in the environment.
-pub fn without_endpoints(global: &Global) -> Global {
-    Global { remote: Default::default(), ..global.clone() }
-}

@@ -10,7 +10,7 @@ use crate::failure::{Cause, CommandResult, Failure};
 use crate::output::{self, Format, Progress, WAITING_FOR_LEADER};
 use crate::{Global, cluster};
 use kvraft_chaos as chaos;
-use kvraft_control::{Action, ClusterStatus, RequestError, State, SupervisorClient, requests};
+use kvraft_control::{Action, ClusterStatus, ControlError, RequestError, State, SupervisorClient};
 use kvraft_supervisor::launch;
 use kvraft_types::NodeId;
 
@@ -102,7 +102,7 @@ async fn run(global: &Global, command: Node) -> CommandResult {
     if let Some(unknown) = find_unknown_node(&supervisor, &selectors).await? {
         // An unknown ID stops the whole command before any action. The supervisor words the error,
         // because it knows which nodes were removed.
-        let acted = requests::act(&supervisor, Some(unknown), action, targets.yes).await;
+        let acted = supervisor.act(Some(unknown), action, targets.yes).await;
         acted.map_err(|error| action_failure(global, action, error))?;
     }
     if matches!(action, Action::Start | Action::Restart) {
@@ -119,7 +119,7 @@ async fn run(global: &Global, command: Node) -> CommandResult {
         let acted = {
             let name = node.map_or_else(|| "the leader".to_owned(), |node| format!("node {node}"));
             let _progress = Progress::spinner(format!("{action}: {name}"));
-            requests::act(&supervisor, node, action, targets.yes).await
+            supervisor.act(node, action, targets.yes).await
         };
         let node = acted.map_err(|error| action_failure(global, action, error))?;
         nodes.push(node);
@@ -239,8 +239,9 @@ async fn distinct_ids(
     Ok(ids)
 }
 
-fn action_failure(global: &Global, action: Action, error: RequestError) -> Failure {
-    let failure = Failure::from(error).suggest("check the nodes", global.command("cluster status"));
+fn action_failure(global: &Global, action: Action, error: ControlError) -> Failure {
+    let failure = Failure::from(RequestError::from(error))
+        .suggest("check the nodes", global.command("cluster status"));
     match failure.cause {
         Cause::Supervisor if action == Action::Start => failure.caused_by(Cause::Unready),
         _ => failure,

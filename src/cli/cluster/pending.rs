@@ -30,7 +30,7 @@ pub fn of(global: &Global, status: &ClusterStatus) -> Result<Vec<Pending>, Failu
 /// Asks the supervisor, which then takes over what it can. Returns `None` if the cluster is down.
 pub async fn ask(global: &Global) -> Result<Option<Vec<Pending>>, Failure> {
     match global.cluster().supervisor_view().await {
-        SupervisorView::Report(report) => of(global, &report.status).map(Some),
+        SupervisorView::Report(status) => of(global, &status).map(Some),
         SupervisorView::Elsewhere => Ok(Some(Vec::new())),
         SupervisorView::Silent => Ok(None),
     }

@@ -127,7 +127,7 @@ async fn run(global: &Global, command: Recover) -> CommandResult {
     if let Some(path) = &command.data {
         return recover_host(global, command, path).await;
     }
-    let global = &super::without_endpoints(global);
+    let global = &global.without_endpoints();
     let request = RecoveryRequest {
         survivors: command.from.iter().copied().collect(),
         keeps_voters: command.keep_voters,

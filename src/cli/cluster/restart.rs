@@ -187,7 +187,7 @@ impl Procedure for Restarts<'_> {
             if let HandleError::Control(ControlError::Refused(refusal))
             | HandleError::Restart(RestartError::Control(ControlError::Refused(refusal))) =
                 &error
-                && refusal.guarded
+                && refusal.can_override()
             {
                 return error.into();
             }

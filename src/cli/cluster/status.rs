@@ -16,7 +16,6 @@ use kvraft_config::{
     Address, ClusterDirectory, Durability, HostPort, SlowMotion, TlsMode, Transport,
 };
 use kvraft_consensus::{Algorithm, Capabilities};
-use kvraft_control::health::ClusterReport;
 use kvraft_control::{ClusterStatus, NodeState, Role, State};
 use kvraft_diagnosis::{Diagnosis, unlisted_faults};
 use kvraft_evidence::evidence_file;
@@ -70,21 +69,21 @@ async fn run(global: &Global, _: Status) -> CommandResult {
 
 pub fn print_view(global: &Global, view: &StatusView) -> Result<(), Failure> {
     match view {
-        StatusView::Reported(report) => print(global, report),
+        StatusView::Reported(status) => print(global, status),
         StatusView::Surveyed(survey, health) => surveyed::print(global, survey, health),
     }
 }
 
 /// Prints the status in the selected output format.
-pub fn print(global: &Global, report: &ClusterReport) -> Result<(), Failure> {
-    let ClusterReport { status, health, .. } = report;
+pub fn print(global: &Global, status: &ClusterStatus) -> Result<(), Failure> {
+    let health = &status.health;
     let remote = global.cluster().hosts();
     match global.output {
         Format::Json => {
             let pending = super::pending::of(global, status);
             let (convicted, hosts) = (status.convicted(), remote.map(Hosts::of_members));
             let engine = engine::of_status(status).name();
-            let diagnosis = Diagnosis::of(report);
+            let diagnosis = Diagnosis::of(status);
             let remedy = global.cluster().remedy(&diagnosis);
             output::json(&ClusterStatusOutput {
                 diagnosis: diagnosis.lines(),
@@ -94,7 +93,7 @@ pub fn print(global: &Global, report: &ClusterReport) -> Result<(), Failure> {
                 health: health.health.as_str(),
                 problems: &health.problems,
                 grown_timeouts: &health.grown_timeouts,
-                tls: tls_mode(global, report)?,
+                tls: tls_mode(global, status)?,
                 consensus: status.consensus(),
                 convicted,
                 hosts,
@@ -102,7 +101,7 @@ pub fn print(global: &Global, report: &ClusterReport) -> Result<(), Failure> {
             })
         }
         Format::Name => status.nodes.iter().try_for_each(|n| output::verbatim(n.node.to_string())),
-        Format::Table => print_table(global, report, Addresses::Listed),
+        Format::Table => print_table(global, status, Addresses::Listed),
     }
 }
 
@@ -123,10 +122,10 @@ struct ClusterStatusOutput<'a> {
     pending_settings: Vec<&'a str>,
 }
 
-fn tls_mode(global: &Global, report: &ClusterReport) -> Result<TlsMode, Failure> {
+fn tls_mode(global: &Global, status: &ClusterStatus) -> Result<TlsMode, Failure> {
     Ok(match global.cluster().hosts().map(Hosts::have_tls) {
         Some(true) => TlsMode::Require,
-        _ => cluster_mode(&ClusterDirectory::at(&report.status.directory)?),
+        _ => cluster_mode(&ClusterDirectory::at(&status.directory)?),
     })
 }
 
@@ -139,11 +138,11 @@ pub enum Addresses {
 
 pub fn print_table(
     global: &Global,
-    report: &ClusterReport,
+    status: &ClusterStatus,
     addresses: Addresses,
 ) -> Result<(), Failure> {
-    let tls = tls_mode(global, report)?;
-    let ClusterReport { status, health, .. } = report;
+    let tls = tls_mode(global, status)?;
+    let health = &status.health;
     super::pending::warn(global, &super::pending::of(global, status));
     let running = status.nodes.iter().filter(|node| node.state == State::Running).count();
     let Capabilities { stable_leader, term_name: term, .. } = status.consensus().capabilities();
@@ -218,7 +217,7 @@ pub fn print_table(
         let check = Command::kvctl("check --evidence").path(evidence_file(&status.directory, node));
         output::warn(format!("node {node} has lied: {check}"));
     }
-    crate::common::health::warn(global, &Diagnosis::of(report));
+    crate::common::health::warn(global, &Diagnosis::of(status));
     Ok(())
 }
 

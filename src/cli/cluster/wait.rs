@@ -9,8 +9,7 @@ use crate::common::units::parse_positive_duration;
 use crate::failure::{CommandResult, Exit, Failure, explanation};
 use crate::output::{self, Format, Progress};
 use kvraft_config::{HostPort, PEER_PORT};
-use kvraft_control::SupervisorClient;
-use kvraft_control::health::{ClusterReport, cluster_report};
+use kvraft_control::{ClusterStatus, SupervisorClient};
 use kvraft_handle::{StatusView, Unready, WaitError};
 use kvraft_supervisor::launch::Until;
 use kvraft_types::NodeId;
@@ -60,11 +59,11 @@ async fn run(global: &Global, command: Wait) -> CommandResult {
         let host = host.or_else(|| std::env::var("KVRAFT_HOST").ok());
         let host = host.ok_or_else(|| Failure::usage("--can-stop needs a host"))?;
         let host = &HostPort::parse(&host, PEER_PORT).map_err(Failure::usage)?;
-        let report = wait_until_spare(global, &supervisor, host, command.timeout).await?;
+        let status = wait_until_spare(global, &supervisor, host, command.timeout).await?;
         tokio::time::sleep(command.drain.unwrap_or_default()).await;
         match global.output {
             Format::Table => output::line(format!("{host} can stop"))?,
-            Format::Json | Format::Name => status::print(global, &report)?,
+            Format::Json | Format::Name => status::print(global, &status)?,
         }
         return Ok(0);
     }
@@ -92,8 +91,8 @@ async fn run(global: &Global, command: Wait) -> CommandResult {
 
 fn describe_leader(view: &StatusView) -> String {
     match view {
-        StatusView::Reported(report) => match report.status.leader {
-            Some(leader) => format!("node {leader} leads in term {}", report.status.term),
+        StatusView::Reported(status) => match status.leader {
+            Some(leader) => format!("node {leader} leads in term {}", status.term),
             None => "ready".to_owned(),
         },
         StatusView::Surveyed(survey, _) => surveyed::describe_leader(survey),
@@ -105,7 +104,7 @@ async fn wait_until_spare(
     supervisor: &SupervisorClient,
     host: &HostPort,
     timeout: Duration,
-) -> Result<ClusterReport, Failure> {
+) -> Result<ClusterStatus, Failure> {
     let hosts = global.cluster().hosts();
     let hosts = hosts.ok_or_else(|| Failure::usage("--can-stop needs --endpoints"))?.of_members();
     let Some((&node, _)) = hosts.iter().find(|(_, it)| *it == host) else {
@@ -115,9 +114,9 @@ async fn wait_until_spare(
     let _progress = Progress::spinner("waiting for the other voters");
     let deadline = tokio::time::Instant::now() + timeout;
     loop {
-        let report = cluster_report(supervisor).await?;
-        if !is_needed(&report, node) {
-            return Ok(report);
+        let status = supervisor.status().await?;
+        if !is_needed(&status, node) {
+            return Ok(status);
         }
         if tokio::time::Instant::now() >= deadline {
             return Err(Failure::new(Exit::NoQuorum, format!("the quorum depends on {host}"))
@@ -128,7 +127,8 @@ async fn wait_until_spare(
 }
 
 /// True if stopping `node` would end a quorum, and waiting for the other members could prevent it.
-fn is_needed(ClusterReport { status, health, .. }: &ClusterReport, node: NodeId) -> bool {
+fn is_needed(status: &ClusterStatus, node: NodeId) -> bool {
+    let health = &status.health;
     let is_ready = |id: &NodeId| health.working.contains(id);
     let Some(report) = status.node(node).and_then(|it| it.report.as_ref()) else { return false };
     let others = report.voters.iter().filter(|id| **id != node && is_ready(id)).count();

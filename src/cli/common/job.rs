@@ -230,7 +230,7 @@ impl Job {
             }
             (attached, _) => attached?,
         };
-        global.remote.handle = OnceCell::from(Rc::new(cluster));
+        global.handle = OnceCell::from(Rc::new(cluster));
         if !self.works_on_any_etcd {
             global.cluster().require_supervisor("this command")?;
         }

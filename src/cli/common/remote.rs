@@ -1,14 +1,8 @@
 //! Clusters that are named by their endpoints instead of by a directory on this machine.
 
-use std::cell::OnceCell;
-use std::rc::Rc;
-
 use crate::failure::Failure;
 use kvraft_advice::Command as ShellCommand;
 use kvraft_config::{CLIENT_PORT, Endpoint, HostPort};
-use kvraft_handle::ClusterHandle;
-use kvraft_net::tls::Credentials;
-use kvraft_supervisor::remote::Attachment;
 
 const HEADING: &str = "Global options";
 
@@ -42,10 +36,6 @@ pub struct Remote {
     pub(crate) has_name: bool,
     /// True if `--name` overrides a cluster in the environment.
     pub(crate) is_named: bool,
-    /// Result of [`Global::cluster`]. It is here because that released struct gains no field.
-    pub(crate) handle: OnceCell<Rc<ClusterHandle>>,
-    /// Released programs can reach this field through `Global`. Commands do not use it.
-    pub attachment: Option<Rc<Attachment>>,
 }
 
 impl Remote {
@@ -62,7 +52,6 @@ impl Remote {
         Ok(Remote { endpoints, arguments, ..Remote::default() })
     }
 
-    #[doc(hidden)]
     pub fn is_on_command_line(&self) -> bool {
         !self.arguments.endpoints.is_empty() || !self.arguments.ssh.is_empty()
     }
@@ -88,12 +77,6 @@ impl Remote {
             || self.endpoints.iter().any(|it| matches!(it, Endpoint::Host { .. }))
     }
 
-    /// Returns the options as they were given, each after a space. Released programs can reach this
-    /// method through `Global`.
-    pub fn flags(&self) -> String {
-        with_leading_space(&self.add_options(ShellCommand::new("")))
-    }
-
     /// Appends the options as they were given.
     pub(crate) fn add_options(&self, mut command: ShellCommand) -> ShellCommand {
         let RemoteArguments { endpoints, ssh, exec } = &self.arguments;
@@ -106,12 +89,6 @@ impl Remote {
         exec.iter().fold(command, |command, exec| command.option("--exec", exec))
     }
 
-    /// Checks that the endpoints' schemes agree with the presence of `tls`. Released programs can
-    /// reach this method through `Global`.
-    pub fn check_schemes(&self, tls: Option<&Credentials>) -> Result<(), Failure> {
-        Ok(kvraft_handle::check_schemes(&self.endpoints, tls)?)
-    }
-
     pub(crate) fn exec(&self) -> Result<Option<Vec<String>>, Failure> {
         let ssh = self.is_ssh().then_some(SSH);
         let split = |command| {
@@ -120,11 +97,6 @@ impl Remote {
         };
         self.arguments.exec.as_deref().or(ssh).map(split).transpose()
     }
-}
-
-pub(crate) fn with_leading_space(options: &ShellCommand) -> String {
-    let options = options.to_string();
-    if options.is_empty() { options } else { format!(" {options}") }
 }
 
 #[cfg(test)]
@@ -141,11 +113,12 @@ mod tests {
             };
             let remote = Remote::new(arguments, Some(environment))?;
             let all: Vec<String> = remote.endpoints.iter().map(ToString::to_string).collect();
-            Ok::<_, String>((all.join(" "), remote.replaces_local_cluster(), remote.flags()))
+            let flags = remote.add_options(ShellCommand::new("")).to_string();
+            Ok::<_, String>((all.join(" "), remote.replaces_local_cluster(), flags))
         };
         let is = |all: &str, replaces, flags: &str| Ok((all.into(), replaces, flags.into()));
-        assert_eq!(of(&["unix:/c d"], &[], "h"), is("unix:/c d", true, " --endpoints 'unix:/c d'"));
-        assert_eq!(of(&[], &["a", "b"], "h"), is("a:2379 b:2379", true, " --ssh a:2379,b:2379"));
+        assert_eq!(of(&["unix:/c d"], &[], "h"), is("unix:/c d", true, "--endpoints 'unix:/c d'"));
+        assert_eq!(of(&[], &["a", "b"], "h"), is("a:2379 b:2379", true, "--ssh a:2379,b:2379"));
         assert_eq!(of(&[], &[], "h"), is("h:2379", true, ""));
         assert_eq!(of(&[], &[], "unix:/a, unix:/b,"), is("unix:/a unix:/b", false, ""));
         assert!(of(&[], &[], "no where").is_err());

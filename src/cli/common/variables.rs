@@ -123,7 +123,7 @@ pub(crate) fn voters(status: &ClusterStatus) -> impl Iterator<Item = &NodeState>
         .max_by_key(|report| (Some(report.node) == status.leader, report.commit_index));
     status.nodes.iter().filter(move |node| match newest {
         Some(report) => report.voters.contains(&node.node) || report.outgoing.contains(&node.node),
-        None => node.standing != MembershipIntent::Joining,
+        None => node.intent != MembershipIntent::Joining,
     })
 }
 

@@ -80,7 +80,7 @@ async fn run(global: &Global, command: Env) -> CommandResult {
         (urls(ports.iter(), tls.is_some()), tls)
     } else if global.remote.replaces_local_cluster() {
         let tls = credentials(global, None)?;
-        global.remote.check_schemes(tls.as_ref())?;
+        kvraft_handle::check_schemes(&global.remote.endpoints, tls.as_ref())?;
         let hosts = global.remote.endpoints.iter().filter_map(|endpoint| endpoint.host());
         let endpoints = without_learners(urls(hosts, tls.is_some()), tls.as_ref()).await;
         (endpoints, tls.map(|it| it.files()))

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::Backend;
 use super::response::{RefusalBody, error_response, json};
 use kvraft_chaos::{Fault, FaultId, Healed, Injection};
-use kvraft_control::{Action, HealResult, Refused, State};
+use kvraft_control::{Action, ControlRefusal, HealResult, State};
 use kvraft_observe::RouteBody;
 use kvraft_types::NodeId;
 
@@ -94,7 +94,7 @@ pub async fn read_body<T: DeserializeOwned>(
 }
 
 /// Returns the response for a result or a refusal.
-fn respond(done: Result<impl Serialize, Refused>) -> Response<RouteBody> {
+fn respond(done: Result<impl Serialize, ControlRefusal>) -> Response<RouteBody> {
     match done {
         Ok(done) => json(StatusCode::OK, &done),
         Err(why) => {
@@ -106,8 +106,8 @@ fn respond(done: Result<impl Serialize, Refused>) -> Response<RouteBody> {
 
 /// Runs an action in its own task, so that it continues even if the page is closed.
 async fn run_detached<T: 'static>(
-    task: impl Future<Output = Result<T, Refused>> + 'static,
-) -> Result<T, Refused> {
+    task: impl Future<Output = Result<T, ControlRefusal>> + 'static,
+) -> Result<T, ControlRefusal> {
     let done = tokio::task::spawn_local(task).await;
     done.unwrap_or_else(|error| Err(error.to_string().into()))
 }
@@ -129,7 +129,8 @@ pub async fn inject(
         Ok(parsed) => parsed,
         Err(refusal) => return refusal,
     };
-    let injection = Injection { by: BY.to_owned(), ..injection };
+    let mut injection = injection;
+    injection.by = BY.to_owned();
     let begun = run_detached(async move { supervisor.inject(injection, yes).await }).await;
     respond(begun.map(|begun| InjectResponse {
         fault: begun.fault.shown().into(),
@@ -144,8 +145,9 @@ pub async fn heal(supervisor: Rc<dyn Backend>, request: Request<Incoming>) -> Re
         Err(refusal) => return refusal,
     };
     let healed = run_detached(async move {
-        let HealResult { healed, unheard, mut resumed } = supervisor.heal(faults.clone()).await?;
-        for node in supervisor.report().status.nodes {
+        let HealResult { healed, unheard, mut resumed, .. } =
+            supervisor.heal(faults.clone()).await?;
+        for node in supervisor.status().nodes {
             if faults.is_empty() && node.state == State::Paused {
                 resumed.push(supervisor.act(node.node, Action::Resume, true).await?);
             }

@@ -9,14 +9,14 @@ use super::traffic_state::Traffic;
 use kvraft_chaos::client::ClientFault;
 use kvraft_chaos::{Fault, FaultId, Injection};
 use kvraft_config::{ClusterConfig, PeerEndpoint};
-use kvraft_control::health::ClusterReport;
 use kvraft_control::{
-    Action, ClusterStatus, EndedFault, Event, HealResult, InjectionResult, Refused, Throughput,
+    Action, ClusterStatus, ControlRefusal, EndedFault, Event, HealResult, InjectionResult,
+    Throughput,
 };
 use kvraft_net::tls::Credentials;
 use kvraft_types::NodeId;
 
-pub type Reply<'a, T> = LocalBoxFuture<'a, Result<T, Refused>>;
+pub type Reply<'a, T> = LocalBoxFuture<'a, Result<T, ControlRefusal>>;
 
 /// Place at which one node serves clients.
 pub enum ClientPort {
@@ -28,10 +28,10 @@ pub enum ClientPort {
 
 pub trait Backend {
     fn config(&self) -> std::rc::Rc<ClusterConfig>;
-    fn report(&self) -> ClusterReport;
+    fn status(&self) -> ClusterStatus;
     /// Returns the name and version of the store that the nodes run, unless it is kvraft.
     fn foreign_engine(&self, status: &ClusterStatus) -> Option<String>;
-    fn client_port(&self, node: NodeId) -> Result<ClientPort, Refused>;
+    fn client_port(&self, node: NodeId) -> Result<ClientPort, kvraft_control::Refused>;
     /// Returns the active faults, and those that ended recently.
     fn faults(&self) -> (Vec<Fault>, Vec<EndedFault>);
     /// Returns the active faults of named clients.

@@ -100,7 +100,7 @@ impl Console {
             return response;
         }
         if path == "/proof" && method == Method::GET {
-            let port = supervisor.report().status.http_address.port();
+            let port = supervisor.status().http_address.port();
             let proof = token.proof(port, request.uri().query().unwrap_or_default());
             return json(StatusCode::OK, &serde_json::json!({ "port": port, "proof": proof }));
         }

@@ -27,7 +27,6 @@ use kvraft_chaos::catalog::Layer;
 use kvraft_chaos::client::ClientFault;
 use kvraft_chaos::{Fault, FaultSpec};
 use kvraft_consensus::Algorithm;
-use kvraft_control::health::ClusterReport;
 use kvraft_control::{ClusterStatus, EndedFault, Event};
 use kvraft_diagnosis::{Diagnosis, Headline};
 use kvraft_observe::RouteBody;
@@ -86,7 +85,7 @@ struct LabelledFault {
 
 impl From<Fault> for LabelledFault {
     fn from(fault: Fault) -> LabelledFault {
-        let label = match &fault.wish {
+        let label = match &fault.spec {
             FaultSpec::Node { fault, .. }
                 if let Layer::Node { label } = fault.description().layer =>
             {
@@ -191,13 +190,13 @@ async fn send(states: Rc<StatePublisher>, frames: mpsc::Sender<Bytes>) {
 
 fn state(supervisor: &dyn Backend) -> StateUpdate {
     let (faults, ended) = supervisor.faults();
-    let report = supervisor.report();
+    let cluster = supervisor.status();
     let model = supervisor.config().fault_model();
     let now = unix_millis();
-    let Diagnosis { headline, details: problems, .. } = Diagnosis::of(&report);
+    let Diagnosis { headline, details: problems, .. } = Diagnosis::of(&cluster);
     let faults = faults.into_iter().map(LabelledFault::from).collect();
     let ended = ended.into_iter().map(WithText::from).collect();
-    let ClusterReport { status: cluster, health, .. } = report;
+    let health = cluster.health.to_string();
     // A client of the etcd API can add voters that the supervisor does not run.
     let voters = cluster.nodes.iter().filter_map(|node| Some(node.report.as_ref()?.voters.len()));
     let most = voters.fold(cluster.nodes.len(), usize::max);
@@ -208,7 +207,7 @@ fn state(supervisor: &dyn Backend) -> StateUpdate {
     StateUpdate {
         now,
         cluster,
-        health: health.to_string(),
+        health,
         headline,
         problems,
         consensus,

@@ -10,8 +10,7 @@ use serde::Serialize;
 
 use kvraft_chaos::Fault;
 use kvraft_consensus::FaultModel;
-use kvraft_control::health::ClusterReport;
-use kvraft_control::{Health, State};
+use kvraft_control::{ClusterStatus, Health, State};
 use kvraft_health::{HealthReport, ProblemKind};
 use kvraft_types::NodeId;
 
@@ -95,8 +94,9 @@ impl fmt::Display for Headline {
 }
 
 impl Headline {
-    pub(crate) fn of(report: &ClusterReport, now: u64) -> Headline {
-        let ClusterReport { status, health, faults, .. } = report;
+    pub(crate) fn of(status: &ClusterStatus, now: u64) -> Headline {
+        let health = &status.health;
+        let faults = &status.active_faults;
         let model = status.fault_model();
         let ids = || status.nodes.iter().map(|node| node.node);
         let mut cuts = Vec::new();
@@ -112,7 +112,7 @@ impl Headline {
             model,
             leader: status.leader.filter(|_| model.capabilities().stable_leader),
             voters: status.view().voters.into_iter().collect(),
-            nodes: ids().map(|node| (node, own_trouble(report, model, node))).collect(),
+            nodes: ids().map(|node| (node, own_trouble(status, model, node))).collect(),
             cuts,
             health: health.health,
             has_quorum: health.has_quorum(),
@@ -148,9 +148,9 @@ impl Headline {
     }
 }
 
-fn own_trouble(report: &ClusterReport, model: FaultModel, id: NodeId) -> Option<Trouble> {
-    let node = report.status.node(id)?;
-    let problem = report.health.problems.iter().find(|problem| problem.nodes.contains(&id));
+fn own_trouble(status: &ClusterStatus, model: FaultModel, id: NodeId) -> Option<Trouble> {
+    let node = status.node(id)?;
+    let problem = status.health.problems.iter().find(|problem| problem.nodes.contains(&id));
     let lacks_leader = model.capabilities().stable_leader
         && node.report.as_ref().is_some_and(|it| it.leader.is_none());
     Some(match node.state {

@@ -11,7 +11,6 @@ pub mod remedy;
 use std::fmt;
 
 use kvraft_advice::{Advice, Kvctl};
-use kvraft_control::health::ClusterReport;
 use kvraft_control::{ClusterStatus, State};
 use kvraft_health::{DatabaseSize, Health, HealthReport, Problem, ProblemKind};
 use kvraft_text::units::short_size;
@@ -51,9 +50,11 @@ pub enum Access {
 }
 
 impl Diagnosis {
-    pub fn of(report: &ClusterReport) -> Diagnosis {
-        let ClusterReport { status, health, faults, without_data } = report;
-        let headline = Headline::of(report, kvraft_text::unix_millis());
+    pub fn of(status: &ClusterStatus) -> Diagnosis {
+        let health = &status.health;
+        let faults = &status.active_faults;
+        let without_data = &status.without_data;
+        let headline = Headline::of(status, kvraft_text::unix_millis());
         let in_states = |states: &[State]| -> Vec<NodeId> {
             status.nodes.iter().filter(|it| states.contains(&it.state)).map(|it| it.node).collect()
         };
@@ -66,8 +67,8 @@ impl Diagnosis {
             nearly_full: nearly_full(health),
             without_data: without_data.clone(),
             can_replace_members: status.consensus().capabilities().membership_changes,
-            details: details(report, &headline),
-            causes: causes(report),
+            details: details(status, &headline),
+            causes: causes(status),
             health: health.clone(),
             has_failed_node: in_states(&[State::CrashLooping])
                 .iter()
@@ -208,10 +209,8 @@ impl fmt::Display for Diagnosis {
     }
 }
 
-fn details(
-    ClusterReport { status, health, .. }: &ClusterReport,
-    headline: &Headline,
-) -> Vec<String> {
+fn details(status: &ClusterStatus, headline: &Headline) -> Vec<String> {
+    let health = &status.health;
     let says_more = |problem: &&Problem| {
         let has_reason = |id: &NodeId| {
             headline.is_vague_about(*id) || status.node(*id).is_some_and(|it| it.problem.is_some())
@@ -230,7 +229,8 @@ fn details(
     headline.quorum_rule().into_iter().chain(problems).chain(of_others).collect()
 }
 
-fn causes(ClusterReport { status, faults, .. }: &ClusterReport) -> Vec<String> {
+fn causes(status: &ClusterStatus) -> Vec<String> {
+    let faults = &status.active_faults;
     let mut causes =
         Vec::from_iter(faults.iter().map(|it| format!("injected fault {}: {it}", it.id)));
     if status.faults as usize > causes.len() {

@@ -9,8 +9,7 @@ use procfs::process::{LimitValue, Process};
 use super::disk;
 use super::finding::DoctorCheck;
 use kvraft_advice::Advice;
-use kvraft_control::NodeClient;
-use kvraft_control::health::{NodeReport, node_report};
+use kvraft_control::{NodeClient, NodeStatus};
 use kvraft_node_files::DataDirectory;
 use kvraft_types::NodeId;
 
@@ -35,7 +34,7 @@ pub fn data_directory() -> Option<PathBuf> {
 
 pub async fn check(data: &Path) -> Vec<DoctorCheck> {
     let mut checks = match ask_node(data).await {
-        Some(report) => vec![check_node(&report), check_open_files(report.status.pid)],
+        Some(status) => vec![check_node(&status), check_open_files(status.pid)],
         None => {
             let finding = format!(
                 "none answers in {}: it is stopped, or waits for the other hosts",
@@ -48,19 +47,19 @@ pub async fn check(data: &Path) -> Vec<DoctorCheck> {
     checks
 }
 
-async fn ask_node(data: &Path) -> Option<NodeReport> {
+async fn ask_node(data: &Path) -> Option<NodeStatus> {
     let directory = DataDirectory::at(data).ok()?;
     let node = directory.identity().ok().flatten().map_or(NodeId(0), |identity| identity.node);
     let client = NodeClient::connect(node, &directory.control_socket()).await.ok()?;
-    node_report(&client, TIMEOUT).await.ok()
+    client.status(TIMEOUT).await.ok()
 }
 
-fn check_node(NodeReport { status, condition }: &NodeReport) -> DoctorCheck {
+fn check_node(status: &NodeStatus) -> DoctorCheck {
     const NAME: &str = "node";
     if status.ready {
         return DoctorCheck::ok(NAME, format!("node {} is ready", status.node));
     }
-    let reason = condition.as_ref().and_then(|condition| condition.not_ready.as_deref());
+    let reason = status.condition.as_ref().and_then(|condition| condition.not_ready.as_deref());
     let reason = reason.map_or_else(String::new, |reason| format!(": {}", reason.trim_end()));
     let finding = format!("node {} is not ready{reason}", status.node);
     if status.leader.is_none() {

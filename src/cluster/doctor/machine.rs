@@ -12,7 +12,6 @@ use kvraft_advice::{Advice, Command, Kvctl};
 use kvraft_ca::{self as certificates, CertificateRow};
 use kvraft_config::{ClusterDirectory, ClusterName, Home, LayoutError};
 use kvraft_control::SupervisorClient;
-use kvraft_control::health::cluster_report;
 use kvraft_diagnosis::remedy::Store;
 use kvraft_diagnosis::{Access, Diagnosis};
 use kvraft_node_files::sandbox::{self, SANDBOX_VARIABLE, SandboxSupport};
@@ -79,8 +78,8 @@ async fn check_running(
     store: Store<'_>,
 ) -> Option<DoctorCheck> {
     let supervisor = SupervisorClient::connect(&directory.supervisor_address()).await.ok()?;
-    Some(match cluster_report(&supervisor).await {
-        Ok(report) => cluster::check(&Diagnosis::of(&report), kvctl, store, Access::Supervisor),
+    Some(match supervisor.status().await {
+        Ok(status) => cluster::check(&Diagnosis::of(&status), kvctl, store, Access::Supervisor),
         Err(error) => DoctorCheck::warn(
             cluster::NAME,
             format!("not checked: {error}"),

@@ -7,36 +7,35 @@ use super::endpoints::{Endpoints, check_store, check_voters};
 use super::finding::DoctorCheck;
 use kvraft_advice::{Advice, Kvctl};
 use kvraft_config::Durability;
-use kvraft_control::health::ClusterReport;
 use kvraft_control::{ClusterStatus, NodeStatus, State};
 use kvraft_diagnosis::remedy::{self, Store};
 use kvraft_diagnosis::{Access, Diagnosis, unlisted_faults};
 
 /// Examines the cluster of `report`. The checks of its store run only with `endpoints`.
 pub async fn check_standalone(
-    report: &ClusterReport,
+    status: &ClusterStatus,
     endpoints: Option<Endpoints<'_>>,
     kvctl: &Kvctl,
     access: Access,
 ) -> Vec<DoctorCheck> {
-    let nodes: Vec<_> = report.status.nodes.iter().filter_map(|it| it.report.as_ref()).collect();
-    let diagnosis = Diagnosis::of(report);
+    let nodes: Vec<_> = status.nodes.iter().filter_map(|it| it.report.as_ref()).collect();
+    let diagnosis = Diagnosis::of(status);
     let of_cluster = match endpoints {
         Some(_) => {
             let check = cluster::check(&diagnosis.without_room(), kvctl, Store::Kvraft, access);
-            cluster::beside_store_checks(check, &report.health)
+            cluster::beside_store_checks(check, &status.health)
         }
         None => cluster::check(&diagnosis, kvctl, Store::Kvraft, access),
     };
     let mut checks = vec![
         of_cluster,
-        check_voters(report.status.view().voters.len()),
+        check_voters(status.view().voters.len()),
         check_versions(&nodes),
         check_durability(&nodes),
-        check_faults(kvctl, &report.status, access),
+        check_faults(kvctl, status, access),
     ];
     if let Some(endpoints) = endpoints {
-        checks.extend(check_store(endpoints, &report.health).await);
+        checks.extend(check_store(endpoints, &status.health).await);
     }
     checks
 }

@@ -4,7 +4,8 @@ use std::rc::Rc;
 
 use crate::admin;
 use crate::status::Member;
-use kvraft_control::{admin_timeout, payload, read_changes, write_outcome};
+use kvraft_chaos::FaultTable;
+use kvraft_control::{admin_timeout, read_changes, write_outcome};
 use kvraft_schema::control_capnp::node as schema;
 use kvraft_types::NodeId;
 
@@ -20,7 +21,7 @@ impl schema::Server for ControlServer {
         _: schema::StatusParams,
         mut results: schema::StatusResults,
     ) -> capnp::Result<()> {
-        self.0.report(&*self.0.observe().await.map_err(failed)?).write(results.get());
+        self.0.report(&*self.0.observe().await.map_err(failed)?).write_response(results.get());
         Ok(())
     }
 
@@ -53,7 +54,7 @@ impl schema::Server for ControlServer {
         params: schema::SetFaultsParams,
         _: schema::SetFaultsResults,
     ) -> capnp::Result<()> {
-        let table = payload::fault_table::read(params.get()?).map_err(failed)?;
+        let table = FaultTable::from_json(params.get()?.get_table()?.to_str()?).map_err(failed)?;
         self.0.faults.set(table).map_err(failed)
     }
 }

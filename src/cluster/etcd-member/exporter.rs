@@ -15,7 +15,6 @@ use hyper::{Request, Response, StatusCode};
 use crate::metrics::{CallKind, Metrics, outcome};
 use crate::status::Member;
 use kvraft_consensus::FaultModel;
-use kvraft_control::health::NodeReport;
 use kvraft_control::own_view::OwnView;
 use kvraft_control::{NodeStatus, Role};
 use kvraft_etcd_client::scrape::Sample;
@@ -61,8 +60,8 @@ impl ExtraRoutes for Exporter {
 
 async fn page(member: &Member, path: &str) -> Result<String> {
     let seen = member.observe().await?;
-    let NodeReport { status, condition } = member.report(&seen);
-    let condition = condition.unwrap_or_default();
+    let mut status = member.report(&seen);
+    let condition = status.condition.take().unwrap_or_default();
     let isolation = condition.failure.clone().filter(Failure::is_isolation);
     let not_ready = condition.not_ready.clone().or(isolation.map(|failure| failure.to_string()));
     Ok(match (path, not_ready) {

@@ -22,7 +22,7 @@ use crate::peers::{Peers, tcp};
 use crate::proxy::Proxy;
 use kvraft_config::etcd::NAME_PREFIX;
 use kvraft_config::{Durability, NodeConfig};
-use kvraft_control::health::{NodeReport, log_progress};
+use kvraft_control::health::log_progress;
 use kvraft_control::service_monitor::ServiceMonitor;
 use kvraft_control::{NodeStatus, PeerStatus, Role, ServedRequests};
 use kvraft_health::{DatabaseSize, StallDetector};
@@ -177,8 +177,8 @@ impl Member {
     }
 
     /// Returns the status with the condition.
-    pub fn report(&self, seen: &Observation) -> NodeReport {
-        let status = self.status(seen);
+    pub fn report(&self, seen: &Observation) -> NodeStatus {
+        let mut status = self.status(seen);
         self.files.update(&status);
         let mut condition = self.condition.borrow().clone().unwrap_or_default();
         condition.stalled =
@@ -192,7 +192,8 @@ impl Member {
             Some(_) => Some("etcd does not serve its clients yet".to_owned()),
             None => Some("no leader is known".to_owned()),
         };
-        NodeReport { status, condition: Some(self.service.complete(condition)) }
+        status.condition = Some(self.service.complete(condition));
+        status
     }
 
     /// Returns the status. Its `links` are the incoming ones, which the supervisor turns around.
@@ -219,48 +220,39 @@ impl Member {
         peers.sort_by_key(|it| it.node);
         let (leader, (faults, faults_version)) = (node_with(&raft.lead), self.faults.summary());
         let share = seen.scraped.map_or(0.0, |it| it.elapsed().div_duration_f64(SCRAPE_INTERVAL));
-        NodeStatus {
-            node: self.node,
-            cluster: self.cluster,
-            pid: self.pid,
-            role: match raft.raft_state.as_str() {
-                "StateLeader" => Role::Leader,
-                "StateCandidate" => Role::Candidate,
-                "StatePreCandidate" => Role::PreCandidate,
-                _ if learners.contains(&self.node) => Role::Learner,
-                _ => Role::Follower,
-            },
-            term: raft.term,
-            voted_for: node_with(&raft.vote),
-            leader,
-            first_index: LogIndex(0),
-            last_index,
-            durable_index: last_index,
-            commit_index: raft.commit,
-            applied_index: raft.applied,
-            revision: Revision(metrics.revision),
-            keys: metrics.keys,
-            state_hash: String::new(),
-            uptime_millis: self.started.elapsed().as_millis() as u64,
-            log_bytes: 0,
-            segments: 0,
-            disk_full: false,
-            ready: leader.is_some() && self.condition.borrow().is_some(),
-            peers,
-            voters,
-            learners,
-            outgoing: Vec::new(),
-            snapshot_index: None,
-            snapshot_bytes: 0,
-            transfer_target: node_with(&raft.leadtransferee),
-            durability: Durability::Fsync,
-            build: format!("etcd {}", metrics.version).trim_end().to_owned(),
-            faults,
-            faults_version,
-            last_member: NodeId(0),
-            snapshots_installed: metrics.snapshots_received,
-            links: self.proxy.received(),
-            served: interpolate(&seen.served_before, &metrics.served, share),
-        }
+        let mut status = NodeStatus::default();
+        status.node = self.node;
+        status.cluster = self.cluster;
+        status.pid = self.pid;
+        status.role = match raft.raft_state.as_str() {
+            "StateLeader" => Role::Leader,
+            "StateCandidate" => Role::Candidate,
+            "StatePreCandidate" => Role::PreCandidate,
+            _ if learners.contains(&self.node) => Role::Learner,
+            _ => Role::Follower,
+        };
+        status.term = raft.term;
+        status.voted_for = node_with(&raft.vote);
+        status.leader = leader;
+        status.last_index = last_index;
+        status.durable_index = last_index;
+        status.commit_index = raft.commit;
+        status.applied_index = raft.applied;
+        status.revision = Revision(metrics.revision);
+        status.keys = metrics.keys;
+        status.uptime_millis = self.started.elapsed().as_millis() as u64;
+        status.ready = leader.is_some() && self.condition.borrow().is_some();
+        status.peers = peers;
+        status.voters = voters;
+        status.learners = learners;
+        status.transfer_target = node_with(&raft.leadtransferee);
+        status.durability = Durability::Fsync;
+        status.build = format!("etcd {}", metrics.version).trim_end().to_owned();
+        status.faults = faults;
+        status.faults_version = faults_version;
+        status.snapshots_installed = metrics.snapshots_received;
+        status.links = self.proxy.received();
+        status.served = interpolate(&seen.served_before, &metrics.served, share);
+        status
     }
 }

@@ -21,12 +21,13 @@ pub async fn examine(cluster: &ClusterHandle) -> Result<Findings, HandleError> {
         let checks = check_etcd(endpoints(etcd, kvctl, true)).await;
         return Ok(Findings { checks, are_hosts_unchecked: false });
     }
-    let (_, report) = supervision::connect(cluster).await?;
-    // Some checks need etcd's API, which the nodes of an old version may not serve.
+    let (_, status) = supervision::connect(cluster).await?;
+    // Some checks need etcd's API, whose address is unknown if the endpoints are sockets of nodes
+    // that are down.
     let client = etcd_api::maintenance_client(cluster, Options::default().timeout).await.ok();
     let store = client.map(|(client, _)| EtcdCluster::new(cluster, &client)).transpose()?;
     let store = store.as_ref().map(|store| endpoints(store, kvctl, false));
-    let checks = check_standalone(&report, store, kvctl, cluster.access()).await;
+    let checks = check_standalone(&status, store, kvctl, cluster.access()).await;
     Ok(Findings { checks, are_hosts_unchecked: true })
 }
 

@@ -238,7 +238,7 @@ impl ClusterHandle {
 
     /// Requests the status of the cluster from its supervisor.
     pub async fn status(&self) -> Result<ClusterStatus, HandleError> {
-        Ok(supervision::connect(self).await?.1.status)
+        Ok(supervision::connect(self).await?.1)
     }
 
     /// Starts a new supervisor if the old one died, for a command that talks only to the nodes.

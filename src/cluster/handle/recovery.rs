@@ -159,7 +159,7 @@ impl Refill<'_> {
             added.push(joined.node);
             commands.extend(joined.commands);
         }
-        Ok(Refilled { added, commands, health: supervisor.health().await? })
+        Ok(Refilled { added, commands, health: supervisor.status().await?.health })
     }
 
     async fn start_survivor(&self, timeout: Duration) -> Result<SupervisorClient, LaunchError> {

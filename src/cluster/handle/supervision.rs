@@ -2,8 +2,7 @@
 
 use super::{Activity, ClusterHandle, HandleError, Notice};
 use kvraft_config::ClusterDirectory;
-use kvraft_control::health::{ClusterReport, cluster_report};
-use kvraft_control::{ControlError, RequestError, SupervisorClient};
+use kvraft_control::{ClusterStatus, ControlError, SupervisorClient};
 use kvraft_supervisor::launch::{self, LaunchError, StartOptions};
 
 /// Maximum number of attempts if a supervisor accepts the connection and then breaks it.
@@ -13,7 +12,7 @@ const MAX_ATTEMPTS: u32 = 3;
 /// still accepts connections for a dying process.
 pub async fn connect(
     cluster: &ClusterHandle,
-) -> Result<(SupervisorClient, ClusterReport), HandleError> {
+) -> Result<(SupervisorClient, ClusterStatus), HandleError> {
     cluster.require_supervisor("this command")?;
     let directory = cluster.directory()?;
     let mut attempts = 0;
@@ -22,14 +21,14 @@ pub async fn connect(
         let (supervisor, adopted) = launch::connect_or_adopt(&directory, &StartOptions::default())
             .await
             .map_err(|error| cluster.launch_error(&directory, error))?;
-        match cluster_report(&supervisor).await {
+        match supervisor.status().await {
             Err(ControlError::Broken { .. }) if attempts < MAX_ATTEMPTS => {}
             Err(error) => return Err(error.into()),
-            Ok(report) => {
+            Ok(status) => {
                 if adopted {
                     cluster.operator.notify(Notice::SupervisorReplaced);
                 }
-                return Ok((supervisor, report));
+                return Ok((supervisor, status));
             }
         }
     }
@@ -60,12 +59,12 @@ pub async fn follow<T>(
     cluster: &ClusterHandle,
     supervisor: &SupervisorClient,
     activity: Activity,
-    call: impl Future<Output = Result<T, RequestError>>,
+    call: impl Future<Output = Result<T, ControlError>>,
 ) -> Result<T, HandleError> {
     tokio::select! {
         // The operator must be ready to cancel before the call begins.
         biased;
         error = cluster.operator.follow(supervisor, activity) => Err(HandleError::Operator(error)),
-        done = call => done.map_err(HandleError::LongCall),
+        done = call => done.map_err(|error| HandleError::LongCall(error.into())),
     }
 }

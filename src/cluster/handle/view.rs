@@ -9,8 +9,7 @@ use super::etcd_cluster::EtcdCluster;
 use super::{Activity, ClusterHandle, HandleError, Kind, supervision};
 use kvraft_advice::Advice;
 use kvraft_config::Endpoint;
-use kvraft_control::SupervisorClient;
-use kvraft_control::health::{ClusterReport, cluster_report};
+use kvraft_control::{ClusterStatus, SupervisorClient};
 use kvraft_diagnosis::Diagnosis;
 use kvraft_diagnosis::remedy::Store;
 use kvraft_etcd_client::health::judge;
@@ -24,7 +23,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// State of a cluster. A supervisor knows other facts than the members tell about themselves.
 #[derive(Debug)]
 pub enum StatusView {
-    Reported(Box<ClusterReport>),
+    Reported(Box<ClusterStatus>),
     Surveyed(Survey, HealthReport),
 }
 
@@ -32,7 +31,7 @@ impl StatusView {
     /// Returns the diagnosis of `cluster`, and its remedy unless the cluster is healthy.
     pub fn diagnose(&self, cluster: &ClusterHandle) -> (Diagnosis, Option<Advice>) {
         let (diagnosis, store) = match self {
-            StatusView::Reported(report) => (Diagnosis::of(report), cluster.store()),
+            StatusView::Reported(status) => (Diagnosis::of(status), cluster.store()),
             StatusView::Surveyed(survey, health) => {
                 (Diagnosis::of_health(health), Store::ForeignEtcd(Some(survey)))
             }
@@ -74,18 +73,18 @@ pub async fn of_supervisor(cluster: &ClusterHandle) -> SupervisorView {
     }
     let asked = async {
         let address = cluster.directory().ok()?.supervisor_address();
-        cluster_report(&SupervisorClient::connect(&address).await.ok()?).await.ok()
+        SupervisorClient::connect(&address).await.ok()?.status().await.ok()
     };
-    let report = asked.await;
+    let status = asked.await;
     // Sockets in the environment may belong to another cluster.
     let is_own = |endpoint: &Endpoint| {
-        let mut nodes = report.iter().flat_map(|it| &it.status.nodes);
+        let mut nodes = status.iter().flat_map(|it| &it.nodes);
         nodes.any(|node| *endpoint == Endpoint::Native(node.client.clone()))
     };
     if matches!(cluster.kind, Kind::Direct) && !selection.endpoints.iter().all(is_own) {
         return SupervisorView::Elsewhere;
     }
-    report.map_or(SupervisorView::Silent, |report| SupervisorView::Report(Box::new(report)))
+    status.map_or(SupervisorView::Silent, |status| SupervisorView::Report(Box::new(status.into())))
 }
 
 pub async fn wait(
@@ -100,10 +99,10 @@ pub async fn wait(
     let supervisor = cluster.supervisor().await?;
     let _progress = cluster.operator.begin(Activity::Waiting(until));
     match launch::wait_for(&supervisor, timeout, |it| launch::is_reached(until, it)).await {
-        Ok(report) => Ok(StatusView::Reported(Box::new(report))),
+        Ok(report) => Ok(StatusView::Reported(Box::new(report.status))),
         Err(error) => Err(WaitError::Unready(Box::new(Unready {
             error: error.into(),
-            last: cluster_report(&supervisor).await.ok().map(|it| StatusView::Reported(it.into())),
+            last: supervisor.status().await.ok().map(|it| StatusView::Reported(it.into())),
         }))),
     }
 }

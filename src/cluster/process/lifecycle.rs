@@ -135,7 +135,6 @@ impl Lifecycle {
         }
     }
 
-    #[doc(hidden)]
     pub fn set_policy(&mut self, policy: Supervision) {
         self.policy = policy;
     }

@@ -95,7 +95,7 @@ impl Faults {
         injection: Injection,
         yes: bool,
     ) -> Result<InjectionResult, Refusal> {
-        self.distributor.check_remote_faults(Some(&injection.wish)).await?;
+        self.distributor.check_remote_faults(Some(&injection.spec)).await?;
         let (view, model) = (self.leadership.view(), self.cluster.config().fault_model());
         let fault = injection.start(self.next_id()?, &view, model, steady_millis())?;
         let warning = self.prepare(&fault, yes)?;
@@ -114,7 +114,7 @@ impl Faults {
         let commit_index = self.fetch_progress().await.commit_index;
         let model = self.cluster.config().fault_model();
         let mut view = self.leadership.view();
-        view.standing.commit_index = commit_index;
+        view.progress.commit_index = commit_index;
         let id = self.next_id()?;
         let started = client::start(injection, id, &view, model, steady_millis());
         let (fault, client_faults) = started.map_err(InvalidFault::Argument)?;
@@ -173,7 +173,7 @@ impl Faults {
             }
         }
         self.cluster.save().await;
-        Ok(InjectionResult { fault: on_calendar(fault), warning, unheard })
+        Ok(InjectionResult::new(on_calendar(fault), warning, unheard))
     }
 
     /// Asks the nodes for the cluster's progress. Their last reports may be 250 ms old.
@@ -197,7 +197,7 @@ impl Faults {
     /// Refuses a fault that would have no effect.
     fn check_engine(&self, fault: &Fault) -> Result<(), Unsupported> {
         let Cluster { engine, directory, .. } = &*self.cluster;
-        engine.check_fault(&fault.wish)?;
+        engine.check_fault(&fault.spec)?;
         for node in &fault.nodes {
             engine.check_machine(&directory.node(*node), &fault.effects_on(*node))?;
         }
@@ -209,7 +209,7 @@ impl Faults {
         self.check_engine(fault)?;
         self.end_finished_faults();
         let danger = check_lies(&self.cluster, fault, &self.cluster.state().chaos.faults)?;
-        Consent::of(&self.cluster.directory, yes).check(fault.wish.lasting_change())?;
+        Consent::of(&self.cluster.directory, yes).check(fault.spec.lasting_change())?;
         let refuses = self.cluster.config().protected && !yes;
         let loss = Availability::of(&self.leadership).check(|it| it.with_fault(fault), refuses)?;
         let slowness = slow_faults::check(&self.leadership, fault);
@@ -400,7 +400,7 @@ impl Faults {
                 }
             }
         }
-        Ok(HealResult { healed, unheard, resumed: Vec::new() })
+        Ok(HealResult::new(healed, unheard))
     }
 
     /// Keeps the faults in step with the time, the nodes and the members. Runs forever.

@@ -132,15 +132,12 @@ impl EventLog {
         node: Option<NodeId>,
         event: &ClusterEvent<'_>,
     ) {
-        self.push(Event {
-            sequence: 0,
-            time_millis,
-            node,
-            kind: event.kind(),
-            cause: event.cause(),
-            detail: event.to_string(),
-            fault: event.fault().cloned().map(Box::new),
-        });
+        let mut record = Event::new(time_millis, event.kind());
+        record.node = node;
+        record.cause = event.cause();
+        record.detail = event.to_string();
+        record.fault = event.fault().cloned().map(Box::new);
+        self.push(record);
     }
 
     /// Appends an event, and gives it the next sequence number.

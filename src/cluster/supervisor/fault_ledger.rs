@@ -52,10 +52,11 @@ pub(super) fn pauses(effects: &Effects) -> bool {
 }
 
 /// Returns `fault` with the times that other programs expect.
-pub(super) fn on_calendar(fault: Fault) -> Fault {
+pub(super) fn on_calendar(mut fault: Fault) -> Fault {
     let since_millis = to_calendar(fault.since_millis);
-    let until_millis = fault.until_millis.map(|until| until - fault.since_millis + since_millis);
-    Fault { since_millis, until_millis, ..fault }
+    fault.until_millis = fault.until_millis.map(|until| until - fault.since_millis + since_millis);
+    fault.since_millis = since_millis;
+    fault
 }
 
 /// Same as [`on_calendar`], for the faults of clients.

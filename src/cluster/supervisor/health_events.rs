@@ -33,7 +33,7 @@ impl Headline {
 /// Records each change that lasts for two samples, so that an ordinary election causes no event.
 /// Runs forever.
 pub(super) async fn record_changes(supervisor: Rc<Supervisor>) {
-    let has_started = || supervisor.report().health.has_started;
+    let has_started = || supervisor.status().health.has_started;
     supervisor.cluster.updates.wait_until(STARTUP_GRACE, has_started).await;
     let mut recorded = Headline { health: Health::Ready.as_str(), causes: BTreeSet::new() };
     let mut previous = recorded.clone();
@@ -47,15 +47,15 @@ pub(super) async fn record_changes(supervisor: Rc<Supervisor>) {
                 supervisor.cluster.record_event(Some(node), ClusterEvent::LeaderHandover(handover));
             }
         }
-        let report = supervisor.report();
-        let current = Headline::of(&report.health);
+        let status = supervisor.status();
+        let current = Headline::of(&status.health);
         if current == previous && current != recorded && supervisor.cluster.check_up().is_ok() {
-            let event = ClusterEvent::HealthChanged(report.health.health, &Diagnosis::of(&report));
+            let event = ClusterEvent::HealthChanged(status.health.health, &Diagnosis::of(&status));
             supervisor.cluster.record_event(None, event);
             recorded = current.clone();
         }
         previous = current;
-        if let Some(change) = timeouts.observe(report.health.grown_timeouts.first().copied())
+        if let Some(change) = timeouts.observe(status.health.grown_timeouts.first().copied())
             && supervisor.cluster.check_up().is_ok()
         {
             supervisor.cluster.record_event(None, ClusterEvent::TimeoutsChanged(&change));

@@ -53,7 +53,7 @@ pub(crate) use relocation::{FORMER_PATHS_FILE, update_paths};
 pub use take_down::{
     ShutdownReport, down, kill_paused_supervisor, purge, remove, wait_until_clean,
 };
-pub use wait::{Until, describe_not_ready, has_started, is_reached, wait, wait_for};
+pub use wait::{Until, has_started, is_reached, wait, wait_for};
 
 /// Polling interval for conditions without a notification.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -63,6 +63,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Error of creating, reaching, starting or stopping a cluster.
 #[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum LaunchError {
     /// The cluster exists with other settings than requested. Nothing was changed.
     #[error("cluster `{name}` exists with {what} {existing}, but you asked for {asked}: {advice}")]

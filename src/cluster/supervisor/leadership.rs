@@ -99,7 +99,7 @@ impl Leadership {
         let all = self.nodes.ids();
         let newest = self.nodes.reports().max_by_key(|report| (report.term, report.commit_index));
         let voters = newest.map_or_else(|| all.clone(), |it| it.voters.iter().copied().collect());
-        ClusterView { all, voters, leader: self.current(), standing: self.progress() }
+        ClusterView { all, voters, leader: self.current(), progress: self.progress() }
     }
 
     /// Returns the latest known term, leader and commit index.

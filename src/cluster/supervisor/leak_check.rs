@@ -30,6 +30,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Leftovers of a cluster that is down.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct LeakReport {
     /// Pids of running nodes, supervisors, and Prometheus and Grafana.
     pub processes: Vec<u32>,

@@ -65,7 +65,6 @@ mod rescue;
 pub mod rolling_restart;
 mod run;
 mod server;
-#[doc(hidden)]
 pub mod settings_check;
 mod slow_faults;
 pub mod state;

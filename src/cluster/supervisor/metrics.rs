@@ -157,7 +157,7 @@ impl Metrics {
 
     /// Counts an injected fault. A drill must be passed in its hidden form.
     pub fn injected(&self, fault: &Fault) {
-        for kind in fault.wish.kinds() {
+        for kind in fault.spec.kinds() {
             self.injections.with_label_values(&[kind.name()]).inc();
         }
     }
@@ -233,7 +233,7 @@ impl Metrics {
             .map(|(from, to)| format!("{from}:{to}"))
             .collect();
         for kind in FaultKind::ALL {
-            let of_kind = faults.iter().filter(|fault| fault.wish.kinds().contains(kind)).count();
+            let of_kind = faults.iter().filter(|fault| fault.spec.kinds().contains(kind)).count();
             self.faults.with_label_values(&[kind.name()]).set(of_kind as i64);
             let Some(description) = kind.description() else { continue };
             let targets = if description.layer == Layer::Links { &links } else { &ids };
@@ -243,7 +243,7 @@ impl Metrics {
         }
         for fault in faults {
             let targets = fault.targets();
-            for kind in fault.wish.kinds() {
+            for kind in fault.spec.kinds() {
                 for target in &targets {
                     self.fault_active.with_label_values(&[kind.name(), target]).set(1);
                 }

@@ -29,8 +29,6 @@ pub(super) struct SupervisedNode {
     pub process: Option<Rc<Process>>,
     /// Last status that the node reported since its start, and its Unix time.
     pub report: Option<(NodeStatus, u64)>,
-    /// Condition that came with the last report.
-    pub condition: Option<Condition>,
     /// Version that the node last reported, if its engine has versions of its own.
     pub version: Option<String>,
     /// Time of the last response, or of the start.
@@ -49,6 +47,10 @@ pub(super) struct SupervisedNode {
 }
 
 impl SupervisedNode {
+    fn condition(&self) -> Option<&Condition> {
+        self.report.as_ref()?.0.condition.as_ref()
+    }
+
     /// Returns the state of a node that is not known to run.
     pub(super) fn of(record: &NodeRecord, config: &ClusterConfig) -> SupervisedNode {
         let (restarts, last_exit) = (record.restarts, record.last_exit.clone());
@@ -56,7 +58,6 @@ impl SupervisedNode {
             lifecycle: Lifecycle::new(config.supervisor.clone(), restarts, last_exit),
             process: None,
             report: None,
-            condition: None,
             version: None,
             last_response: Instant::default(),
             since_millis: unix_millis(),
@@ -117,16 +118,13 @@ impl Nodes {
     pub fn election_timeouts(&self) -> Vec<ElectionTimeout> {
         let table = self.table.borrow();
         let running = table.values().filter(|node| node.lifecycle.state() == State::Running);
-        running.filter_map(|node| node.condition.as_ref()?.election_timeout).collect()
+        running.filter_map(|node| node.condition()?.election_timeout).collect()
     }
 
     /// Returns the latest handover of each node that has reported one.
     pub fn handovers(&self) -> Vec<(NodeId, Handover)> {
         let table = self.table.borrow();
-        table
-            .iter()
-            .filter_map(|(id, node)| Some((*id, node.condition.as_ref()?.handover?)))
-            .collect()
+        table.iter().filter_map(|(id, node)| Some((*id, node.condition()?.handover?))).collect()
     }
 
     pub fn state_of(&self, id: NodeId) -> Option<State> {

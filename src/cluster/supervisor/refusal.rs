@@ -11,8 +11,7 @@ use crate::engine::Unsupported;
 use crate::file_damage::DamageError;
 use kvraft_chaos::{FaultId, InvalidFault, NodeFault};
 use kvraft_consensus::{FaultModel, Lie};
-use kvraft_control::payload::InvalidPayload;
-use kvraft_control::{RefusalKind, Refused, State};
+use kvraft_control::{ControlRefusal, RefusalKind, State};
 use kvraft_process::lifecycle::ActionError;
 use kvraft_protocol::unsupported;
 use kvraft_types::NodeId;
@@ -55,7 +54,7 @@ pub(crate) enum Refusal {
 
     // Faults.
     #[error("invalid fault: {0}")]
-    UnreadableFault(InvalidPayload),
+    UnreadableFault(serde_json::Error),
     #[error(transparent)]
     InvalidFault(#[from] InvalidFault),
     #[error("{limit} faults are already active: heal some of them")]
@@ -170,7 +169,7 @@ pub(crate) enum Refusal {
     RemoteJoin,
 
     #[error("invalid verdict: {0}")]
-    UnreadableVerdict(InvalidPayload),
+    UnreadableVerdict(serde_json::Error),
     #[error("invalid verdict: `{0}` is not a known result of a trial")]
     UnknownVerdict(String),
 }
@@ -222,8 +221,8 @@ impl Refusal {
     }
 }
 
-impl From<Refusal> for Refused {
-    fn from(refusal: Refusal) -> Refused {
-        Refused { kind: refusal.kind(), why: refusal.to_string() }
+impl From<Refusal> for ControlRefusal {
+    fn from(refusal: Refusal) -> ControlRefusal {
+        ControlRefusal::new(refusal.kind(), refusal.to_string())
     }
 }

@@ -7,8 +7,7 @@ use super::admin_client::GoalError;
 use super::daemon::Supervisor;
 use super::refusal::Refusal;
 use kvraft_chaos::FaultId;
-use kvraft_control::payload::working;
-use kvraft_control::{HealResult, MAX_GRACE, payload};
+use kvraft_control::{HealResult, MAX_GRACE, json};
 use kvraft_schema::control_capnp::supervisor;
 use kvraft_types::NodeId;
 
@@ -45,7 +44,7 @@ impl supervisor::Server for SupervisorService {
         _: supervisor::StatusParams,
         mut results: supervisor::StatusResults,
     ) -> Result<(), capnp::Error> {
-        self.0.report().write(results.get());
+        self.0.status().write_response(results.get());
         Ok(())
     }
 
@@ -203,7 +202,7 @@ impl supervisor::Server for SupervisorService {
         mut results: supervisor::InjectResults,
     ) -> Result<(), capnp::Error> {
         let params = params.get()?;
-        let injection = working::read_injection(params);
+        let injection = json::decode(params.get_injection());
         let (daemon, yes) = (self.0.clone(), params.get_yes());
         let begun = match injection {
             // Runs in its own task, so that it continues even if the client disconnects.
@@ -217,7 +216,7 @@ impl supervisor::Server for SupervisorService {
         let mut results = results.get();
         match begun {
             Ok(begun) => {
-                working::write_injected_fault(&begun.fault, results.reborrow());
+                results.set_fault(json::encode(&begun.fault));
                 results.set_warning(begun.warning.unwrap_or_default());
                 let mut unheard = results.init_unheard(begun.unheard.len() as u32);
                 (0..).zip(&begun.unheard).for_each(|(at, id)| unheard.set(at, id.0));
@@ -242,7 +241,7 @@ impl supervisor::Server for SupervisorService {
         let mut results = results.get();
         match healed {
             Ok(HealResult { healed, unheard: still, .. }) => {
-                payload::healed::write(&healed, results.reborrow());
+                results.set_healed(json::encode(&healed));
                 let mut unheard = results.init_unheard(still.len() as u32);
                 (0..).zip(&still).for_each(|(at, id)| unheard.set(at, id.0));
             }
@@ -256,7 +255,7 @@ impl supervisor::Server for SupervisorService {
         params: supervisor::ClientsParams,
         mut results: supervisor::ClientsResults,
     ) -> Result<(), capnp::Error> {
-        let request = serde_json::from_slice(params.get()?.get_request()?.as_bytes());
+        let request = json::decode(params.get()?.get_request());
         let request = request.map_err(|error| capnp::Error::failed(error.to_string()))?;
         // Runs in its own task, so that it continues even if the client disconnects.
         let task = tokio::task::spawn_local(async move { self.0.handle_clients(request).await });
@@ -275,7 +274,7 @@ impl supervisor::Server for SupervisorService {
         params: supervisor::JudgedParams,
         mut results: supervisor::JudgedResults,
     ) -> Result<(), capnp::Error> {
-        let judged = payload::verdict::read(params.get()?).map_err(Refusal::UnreadableVerdict);
+        let judged = json::decode(params.get()?.get_verdict()).map_err(Refusal::UnreadableVerdict);
         if let Err(why) = judged.and_then(|judged| self.0.cluster.record_verdict(&judged)) {
             results.get().set_refused(why.to_string());
         }
@@ -287,12 +286,12 @@ impl supervisor::Server for SupervisorService {
         params: supervisor::OpsParams,
         mut results: supervisor::OpsResults,
     ) -> Result<(), capnp::Error> {
-        let done = match payload::monitoring_request::read(params.get()?) {
+        let done = match json::decode(params.get()?.get_order()) {
             Ok(request) => self.0.monitoring.handle(request).await,
             Err(error) => Err(format!("invalid monitoring request: {error}")),
         };
         match done {
-            Ok(status) => payload::monitoring_status::write(&status, results.get()),
+            Ok(status) => results.get().set_status(json::encode(&status)),
             Err(why) => results.get().set_refused(&why),
         }
         Ok(())
@@ -303,7 +302,7 @@ impl supervisor::Server for SupervisorService {
         _: supervisor::FaultsParams,
         mut results: supervisor::FaultsResults,
     ) -> Result<(), capnp::Error> {
-        working::write_active_faults(&self.0.cluster.state().chaos.shown(), results.get());
+        results.get().set_faults(json::encode(&self.0.cluster.state().chaos.shown()));
         Ok(())
     }
 
@@ -313,7 +312,7 @@ impl supervisor::Server for SupervisorService {
         mut results: supervisor::ThroughputResults,
     ) -> Result<(), capnp::Error> {
         let samples = self.0.throughput.borrow().after(params.get()?.get_after_millis());
-        payload::throughput::write(&samples, results.get());
+        results.get().set_moments(json::encode(&samples));
         Ok(())
     }
 

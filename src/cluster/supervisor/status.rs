@@ -10,61 +10,54 @@ use kvraft_chaos::client::ClientFault;
 use kvraft_chaos::{Fault, FaultId, Injection};
 use kvraft_config::{Address, ClusterConfig, PeerEndpoint};
 use kvraft_console::{ClientPort, Reply, Traffic};
-use kvraft_control::health::{ClusterReport, judge_remote, judge_with_faults};
+use kvraft_control::health::{judge_remote, judge_with_faults};
 use kvraft_control::{
-    Action, ClusterStatus, EndedFault, Event, HealResult, InjectionResult, NodeState, Refused,
-    Retired, State, Throughput,
+    Action, ClusterStatus, EndedFault, Event, HealResult, InjectionResult, NodeState, Retired,
+    State, Throughput,
 };
 use kvraft_net::tls::cluster_credentials;
 use kvraft_observe::{ProbeSource, TlsMetrics, VERSION};
 use kvraft_types::NodeId;
 
 impl Supervisor {
-    /// Returns the status and the health of the cluster.
-    pub fn report(&self) -> ClusterReport {
+    /// Returns the status of the cluster, with its health.
+    pub fn status(&self) -> ClusterStatus {
         self.cluster.reload_config();
-        let status = self.status_before_judgement();
-        let table = self.nodes.table.borrow();
-        let reporting = table.iter().filter(|(_, node)| node.report.is_some());
-        let conditions = reporting.filter_map(|(id, node)| Some((*id, node.condition.clone()?)));
-        let conditions = conditions.collect();
-        let faults =
-            Vec::from_iter(self.cluster.state().chaos.active().filter(|it| !it.blind).cloned());
-        let health = match &self.cluster.remote {
-            Some(remote) => judge_remote(&status, &conditions, remote.has_served_read.get()),
-            None => judge_with_faults(&status, &conditions, &faults),
+        let mut status = self.status_before_judgement();
+        status.health = match &self.cluster.remote {
+            Some(remote) => judge_remote(&status, remote.has_served_read.get()),
+            None => judge_with_faults(&status),
         };
-        let without_data = table.iter().filter(|(_, node)| node.has_lost_data).map(|(id, _)| *id);
-        let status = ClusterStatus { ready: health.is_ready, ..status };
-        ClusterReport { status, health, faults, without_data: without_data.collect() }
+        status.ready = status.health.is_ready;
+        status
     }
 
     fn status_before_judgement(&self) -> ClusterStatus {
         let state = self.cluster.state();
         // Operators must notice a drill by its effects.
-        let visible = state.chaos.active().filter(|fault| !fault.blind).map(|fault| fault.id);
-        let faults =
-            BTreeSet::from_iter(visible.chain(state.clients.active().map(|it| it.id))).len();
+        let visible = || state.chaos.active().filter(|fault| !fault.blind);
+        let ids = visible().map(|fault| fault.id);
+        let faults = BTreeSet::from_iter(ids.chain(state.clients.active().map(|it| it.id))).len();
         let table = self.nodes.table.borrow();
-        ClusterStatus {
-            name: self.cluster.config().name.to_string(),
-            cluster: self.cluster.config().id,
-            directory: self.cluster.directory.path().to_owned(),
-            transport: self.cluster.config().transport,
-            durability: self.cluster.config().durability,
-            supervisor_pid: std::process::id(),
-            http_address: state.http,
-            leader: self.leadership.current(),
-            term: self.leadership.term.get(),
-            ready: false,
-            foreground: self.foreground,
-            since_millis: self.since_millis,
-            nodes: table.iter().filter_map(|(id, node)| self.node_state(*id, node)).collect(),
-            retired: retired(&state),
-            faults: faults.try_into().unwrap_or(u32::MAX),
-            slow: self.cluster.config().timings.slow,
-            build: VERSION.to_owned(),
-        }
+        let mut status = ClusterStatus::new(self.cluster.config().id, state.http);
+        status.name = self.cluster.config().name.to_string();
+        status.directory = self.cluster.directory.path().to_owned();
+        status.transport = self.cluster.config().transport;
+        status.durability = self.cluster.config().durability;
+        status.supervisor_pid = std::process::id();
+        status.leader = self.leadership.current();
+        status.term = self.leadership.term.get();
+        status.foreground = self.foreground;
+        status.since_millis = self.since_millis;
+        status.nodes = table.iter().filter_map(|(id, node)| self.node_state(*id, node)).collect();
+        status.retired = retired(&state);
+        status.faults = faults.try_into().unwrap_or(u32::MAX);
+        status.slow = self.cluster.config().timings.slow;
+        status.build = VERSION.to_owned();
+        status.active_faults = visible().cloned().collect();
+        let without_data = table.iter().filter(|(_, node)| node.has_lost_data);
+        status.without_data = without_data.map(|(id, _)| *id).collect();
+        status
     }
 
     fn node_state(&self, id: NodeId, node: &SupervisedNode) -> Option<NodeState> {
@@ -75,27 +68,24 @@ impl Supervisor {
         let reported_pid = remote.and(node.report.as_ref()).map(|(report, _)| report.pid);
         let remote_problem = remote.filter(|_| lifecycle.state() != State::Running);
         let remote_problem = remote_problem.and_then(|cluster| cluster.problem(id));
-        let mut node_state = NodeState {
-            node: id,
-            state: lifecycle.state(),
-            pid: node.process.as_ref().map(|process| process.pid()).or(reported_pid),
-            since_millis: node.since_millis,
-            restarts: lifecycle.restarts(),
-            last_exit: lifecycle.last_exit().map(str::to_owned),
-            client: record.client.clone(),
-            peer: record.peer.clone(),
-            control: Address::Unix(node_directory.socket("control")),
-            http: record.http,
-            grpc: record.grpc,
-            log: node_directory.log_file(),
-            adopted: node.adopted,
-            next_start_millis: lifecycle.next_start().map(|start| self.nodes.unix_millis_of(start)),
-            problem: remote_problem.or(lifecycle.problem().map(str::to_owned)),
-            report: node.report.clone().map(|(report, _)| report),
-            report_millis: node.report.as_ref().map(|(_, at)| *at),
-            standing: record.standing,
-            progress: node.progress.clone(),
-        };
+        let control = Address::Unix(node_directory.socket("control"));
+        let mut node_state =
+            NodeState::new(id, record.client.clone(), record.peer.clone(), control, record.http);
+        node_state.state = lifecycle.state();
+        node_state.pid = node.process.as_ref().map(|process| process.pid()).or(reported_pid);
+        node_state.since_millis = node.since_millis;
+        node_state.restarts = lifecycle.restarts();
+        node_state.last_exit = lifecycle.last_exit().map(str::to_owned);
+        node_state.grpc = record.grpc;
+        node_state.log = node_directory.log_file();
+        node_state.adopted = node.adopted;
+        node_state.next_start_millis =
+            lifecycle.next_start().map(|start| self.nodes.unix_millis_of(start));
+        node_state.problem = remote_problem.or(lifecycle.problem().map(str::to_owned));
+        node_state.report = node.report.clone().map(|(report, _)| report);
+        node_state.report_millis = node.report.as_ref().map(|(_, at)| *at);
+        node_state.intent = record.standing;
+        node_state.progress = node.progress.clone();
         let reports: Vec<_> = self.nodes.reports().collect();
         let reports: Vec<_> = reports.iter().map(|report| &**report).collect();
         self.cluster.engine.complete_state(&mut node_state, &reports);
@@ -118,15 +108,15 @@ pub(super) struct SupervisorProbe(pub Rc<Supervisor>, pub TlsMetrics);
 
 impl ProbeSource for SupervisorProbe {
     fn refresh(&self) {
-        let ClusterReport { status, health, .. } = self.0.report();
+        let status = self.0.status();
         self.0.cluster.metrics.refresh(&status, &self.0.cluster.state().chaos.shown());
-        self.0.cluster.metrics.refresh_health(&health);
+        self.0.cluster.metrics.refresh_health(&status.health);
         self.0.cluster.metrics.refresh_clients(self.0.cluster.state().clients.active());
         self.1.refresh();
     }
 
     fn ready(&self) -> Result<(), String> {
-        let health = self.0.report().health;
+        let health = self.0.status().health;
         if health.is_ready { Ok(()) } else { Err(health.describe_problems()) }
     }
 }
@@ -136,15 +126,15 @@ impl kvraft_console::Backend for Supervisor {
         self.cluster.config()
     }
 
-    fn report(&self) -> ClusterReport {
-        Supervisor::report(self)
+    fn status(&self) -> ClusterStatus {
+        Supervisor::status(self)
     }
 
     fn foreign_engine(&self, status: &ClusterStatus) -> Option<String> {
         self.cluster.engine.foreign_label(status)
     }
 
-    fn client_port(&self, node: NodeId) -> Result<ClientPort, Refused> {
+    fn client_port(&self, node: NodeId) -> Result<ClientPort, kvraft_control::Refused> {
         let status = self.status_before_judgement();
         let state = status.node(node).ok_or_else(|| format!("there is no node {node}"))?;
         if let Some(remote) = &self.cluster.remote {

@@ -30,8 +30,7 @@ use crate::leadership::Leadership;
 use crate::membership::Membership;
 use crate::nodes::{Nodes, SupervisedNode};
 use crate::poll_interval;
-use kvraft_control::health::{NodeReport, node_report};
-use kvraft_control::{NodeClient, Role, State};
+use kvraft_control::{NodeClient, NodeStatus, Role, State};
 use kvraft_process::Identity;
 use kvraft_text::unix_millis;
 use kvraft_types::NodeId;
@@ -94,9 +93,9 @@ impl Poller {
                 connection = connection
                     .filter(|(of, client)| *of == process.identity && !client.is_closed());
                 match self.request_status(id, connection.take().map(|(_, client)| client)).await {
-                    Ok((client, report)) => {
+                    Ok((client, status)) => {
                         connection = Some((process.identity.clone(), client));
-                        self.handle_status(id, &process.identity, report, state);
+                        self.handle_status(id, &process.identity, status, state);
                     }
                     Err(error) => {
                         tracing::debug!(node = %id, %error, "no status");
@@ -127,20 +126,20 @@ impl Poller {
         &self,
         id: NodeId,
         client: Option<NodeClient>,
-    ) -> Result<(NodeClient, NodeReport), kvraft_control::ControlError> {
+    ) -> Result<(NodeClient, NodeStatus), kvraft_control::ControlError> {
         let client = match client {
             Some(client) => client,
             None => NodeClient::connect(id, &self.cluster.control_address(id)).await?,
         };
-        let report = node_report(&client, STATUS_TIMEOUT).await?;
-        Ok((client, report))
+        let status = client.status(STATUS_TIMEOUT).await?;
+        Ok((client, status))
     }
 
     fn handle_status(
         self: &Rc<Self>,
         id: NodeId,
         of: &Identity,
-        NodeReport { status, condition }: NodeReport,
+        status: NodeStatus,
         asked_in: State,
     ) {
         let now = self.nodes.now();
@@ -154,7 +153,6 @@ impl Poller {
             if is_current {
                 node.last_response = now;
                 node.report = Some((status, unix_millis()));
-                node.condition = condition;
             }
             is_current
         };

@@ -62,7 +62,9 @@ fn the_responding_leader_of_the_latest_term_leads() {
     for (id, role, term) in [(1, Role::Leader, 5), (2, Role::Leader, 4), (3, Role::Follower, 6)] {
         let (node, term) = (NodeId(id), Term(term));
         part.nodes.transition(node, |node, _| node.adopted(false));
-        part.record_leader_status(&NodeStatus { node, role, term, ..self::leader(&[], &[], &[]) });
+        let mut status = self::leader(&[], &[], &[]);
+        (status.node, status.role, status.term) = (node, role, term);
+        part.record_leader_status(&status);
     }
     assert_eq!((part.leader.get(), part.term.get()), (Some(NodeId(1)), Term(5)));
     part.nodes.transition(NodeId(1), |node, _| node.seen_paused());

@@ -9,7 +9,7 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 use crate::experiment::impact::{ClientImpact, other_violations};
 use crate::experiment::{Terminal, Wording};
 use crate::experiment::{no_room, trial_failure};
-use kvraft_chaos::released::NodeSelector;
+use kvraft_chaos::NodeSelector;
 use kvraft_cli::Global;
 use kvraft_cli::common::interrupt::Interrupt;
 use kvraft_cli::common::job::{Job, Needs};
@@ -239,7 +239,7 @@ fn choose_subject(
         engine.require(Feature::DisasterDrills, &format!("the exercise {}", disaster.name))?;
         return Ok(Subject::Disaster(disaster));
     }
-    let check = |it: &Exercise| engine.check_fault(&(it.wish)(NodeSelector::Followers).into());
+    let check = |it: &Exercise| engine.check_fault(&(it.spec)(NodeSelector::Followers));
     let possible: Vec<_> = EXERCISES.iter().filter(|it| check(it).is_ok()).collect();
     let drawn = possible[Random::from_seed(seed).below(possible.len() as u64) as usize];
     let chosen = command.exercise.as_deref().and_then(exercise).unwrap_or(drawn);

@@ -19,17 +19,17 @@ pub async fn wait_until_writable(
     timeout: Duration,
 ) -> Result<(), Failure> {
     let _progress = Progress::spinner("waiting for every node to be ready");
-    let waited = launch::wait_for(supervisor, timeout, |report| {
-        let is_decided = report.health.health != Health::NotReady || is_refusing(&report.health);
-        Ok(serves_despite_obstacles(report) || launch::has_started(report)? && is_decided)
+    let waited = launch::wait_for(supervisor, timeout, |status| {
+        let is_decided = status.health.health != Health::NotReady || is_refusing(&status.health);
+        Ok(serves_despite_obstacles(status) || launch::has_started(status)? && is_decided)
     });
     let failure = match waited.await {
-        Ok(report) if report.health.health != Health::NotReady => return Ok(()),
-        Ok(report) => Failure::new(
+        Ok(status) if status.health.health != Health::NotReady => return Ok(()),
+        Ok(status) => Failure::new(
             Exit::Undecided,
             format!(
                 "nothing can be verified, because the cluster refuses writes: {}",
-                report.health.describe_problems()
+                status.health.describe_problems()
             ),
         ),
         Err(error) => error.into(),

@@ -5,7 +5,7 @@ use std::time::Duration;
 use kvraft_chaos::link::Policy;
 use kvraft_chaos::{FaultSpec, Injection, LinkSelector, Links, NodeSelector};
 use kvraft_cli::Global;
-use kvraft_control::{Action, ControlError, SupervisorClient, requests};
+use kvraft_control::{Action, ControlError, SupervisorClient};
 use kvraft_types::NodeId;
 
 /// Time limit for a transfer of leadership.
@@ -68,7 +68,7 @@ pub async fn perform(global: &Global, user_action: UserAction) -> ActionOutcome 
         Err(error) => {
             let why = format!("{}: {error}", user_action.kind);
             match error {
-                ControlError::Refused(it) if it.guarded => {
+                ControlError::Refused(it) if it.can_override() => {
                     ActionOutcome::Guarded(why, UserAction { yes: true, ..user_action })
                 }
                 _ => ActionOutcome::Refused(why),
@@ -110,8 +110,8 @@ async fn execute(
         }
     };
     let by = "top".to_owned();
-    let injection = Injection { wish: spec, flap: None, duration_millis: None, by, blind: false };
-    let begun = requests::inject(supervisor, &injection, user_action.yes).await?;
+    let injection = Injection::new(spec, by);
+    let begun = supervisor.inject(&injection, user_action.yes).await?;
     let warning = begun.warning.map_or(String::new(), |warning| format!("; {warning}"));
     Ok(format!("fault {}: {}{warning}", begun.fault.id, begun.fault))
 }

@@ -107,11 +107,11 @@ async fn watch(
             // Redraw even if there is no response: the times on the screen advance.
             _ = ticker.tick() => {}
             Some(polled) = polled.recv() => match polled {
-                PollResult::Update { report, faults, client_faults, events, moments } => {
+                PollResult::Update { status, faults, client_faults, events, moments } => {
                     view.client_faults = client_faults;
-                    let diagnosis = Diagnosis::of(&report);
+                    let diagnosis = Diagnosis::of(&status);
                     view.trouble = global.cluster().remedy(&diagnosis).map(|it| (diagnosis, it));
-                    view.update(*report, faults, events);
+                    view.update(*status, faults, events);
                     view.add_samples(moments);
                 }
                 PollResult::Failed(why) => view.set_poll_error(why),

@@ -10,8 +10,9 @@ use kvraft_chaos::Fault;
 use kvraft_chaos::client::ClientFault;
 use kvraft_cli::Global;
 use kvraft_cli::failure::Failure;
-use kvraft_control::health::{ClusterReport, cluster_report};
-use kvraft_control::{ControlError, Event, SupervisorClient, Throughput, named_clients, requests};
+use kvraft_control::{
+    ClusterStatus, ControlError, Event, SupervisorClient, Throughput, named_clients,
+};
 use kvraft_supervisor::launch::{self, StartOptions};
 
 /// Interval between requests.
@@ -26,7 +27,7 @@ const MAX_EVENTS: u32 = 200;
 /// Result of a request.
 pub enum PollResult {
     Update {
-        report: Box<ClusterReport>,
+        status: Box<ClusterStatus>,
         faults: Vec<Fault>,
         client_faults: Vec<ClientFault>,
         events: Vec<Event>,
@@ -104,12 +105,11 @@ async fn fetch(
     supervisor: &SupervisorClient,
     last: &PollCursor,
 ) -> Result<PollResult, ControlError> {
-    let report = Box::new(cluster_report(supervisor).await?);
-    let faults = requests::faults(supervisor).await?;
+    let status = Box::new(supervisor.status().await?);
+    let faults = supervisor.faults().await?;
     let mut client_faults = named_clients::status(supervisor).await?.client_faults;
     client_faults.retain(|fault| fault.ended_millis.is_none());
-    let events = requests::events(supervisor, last.event, MAX_EVENTS, Duration::ZERO).await?;
-    // A supervisor of an older version records no throughput.
-    let moments = supervisor.throughput(last.sample_millis).await.unwrap_or_default();
-    Ok(PollResult::Update { report, faults, client_faults, events, moments })
+    let events = supervisor.events(last.event, MAX_EVENTS, Duration::ZERO).await?;
+    let moments = supervisor.throughput(last.sample_millis).await?;
+    Ok(PollResult::Update { status, faults, client_faults, events, moments })
 }

@@ -9,7 +9,7 @@ use kvraft_advice::Advice;
 use kvraft_chaos::Fault;
 use kvraft_chaos::client::ClientFault;
 use kvraft_consensus::Capabilities;
-use kvraft_control::health::{ClusterReport, known_match};
+use kvraft_control::health::known_match;
 use kvraft_control::{ClusterStatus, Event, NodeState, State, Throughput};
 use kvraft_diagnosis::Diagnosis;
 use kvraft_health::HealthReport;
@@ -113,9 +113,8 @@ impl ViewState {
     }
 
     /// Updates the view with a response of the supervisor.
-    pub fn update(&mut self, report: ClusterReport, faults: Vec<Fault>, events: Vec<Event>) {
-        let ClusterReport { status, health, .. } = report;
-        self.health = Some(health);
+    pub fn update(&mut self, status: ClusterStatus, faults: Vec<Fault>, events: Vec<Event>) {
+        self.health = Some(status.health.clone());
         let engine = engine::of_status(&status);
         // The header has no room for the version.
         self.foreign_engine = engine.foreign_label(&status).map(|_| engine.name());

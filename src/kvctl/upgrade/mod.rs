@@ -102,7 +102,7 @@ pub fn job(command: Upgrade) -> Job {
 }
 
 async fn run(global: &Global, command: Upgrade) -> CommandResult {
-    let global = &kvraft_cli::cluster::without_endpoints(global);
+    let global = &global.without_endpoints();
     let request = UpgradeRequest {
         binary: command.binary,
         flags: command.etcd_flag,

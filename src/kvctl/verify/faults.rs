@@ -1,7 +1,7 @@
 //! Selects the kinds of fault that `--faults` names and the cluster can take.
 
 use kvraft_chaos::FaultKind;
-use kvraft_chaos::catalog::{FaultSource, LastingChange, RandomFault, random_faults, random_liar};
+use kvraft_chaos::catalog::{LastingChange, RandomFault, random_faults, random_liar};
 use kvraft_cli::failure::Failure;
 use kvraft_consensus::Algorithm;
 use kvraft_protocol::unsupported;
@@ -133,7 +133,7 @@ impl Target {
         self.consent.check(change).map_err(|why| why.to_string())
     }
 
-    fn fit(self, kind: &'static RandomFault) -> Result<&'static dyn FaultSource, String> {
+    fn fit(self, kind: &'static RandomFault) -> Result<&'static RandomFault, String> {
         match self.remote {
             Some(it) if !it.can_inject || needs_processes(kind) => Err(it.limit().to_owned()),
             _ => Ok(for_engine(kind, self.engine).map_err(|refusal| refusal.to_string())?),
@@ -182,7 +182,7 @@ mod tests {
         let name = EngineName::ALL.into_iter().find(|name| name.as_str() == "etcd");
         let engine = EngineChoice { name, binary: None, flags: &[], gateway_errors: None }.engine();
         let etcd = Target { engine, ..Target::default() };
-        let all: Vec<_> = select(etcd, "all").unwrap().kinds.iter().map(|it| it.name()).collect();
+        let all: Vec<_> = select(etcd, "all").unwrap().kinds.iter().map(|it| it.name).collect();
         assert!(all.contains(&"pause") && all.contains(&"disk"), "{all:?}");
         for name in ["loss", "dup", "reorder", "clock", "power-cut", "corrupt", "liar"] {
             assert!(!all.contains(&name) && select(etcd, name).is_none(), "{name}");

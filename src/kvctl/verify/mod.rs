@@ -37,7 +37,7 @@ use kvraft_cli::output::{self, Progress};
 use kvraft_config::retention::Retention;
 use kvraft_config::{ClusterDirectory, Home};
 use kvraft_consensus::Algorithm;
-use kvraft_control::{ClusterStatus, SupervisorClient, VerdictReport, requests};
+use kvraft_control::{ClusterStatus, SupervisorClient, VerdictReport};
 use kvraft_handle::TrialScope;
 use kvraft_protocol::unsupported;
 use kvraft_scenario::{ExpectationResult, UnknownWorkload};
@@ -300,10 +300,11 @@ impl Verify {
         let target = Target {
             algorithm: status.consensus(),
             engine: engine::of_status(status),
-            has_liar: requests::faults(supervisor)
+            has_liar: supervisor
+                .faults()
                 .await?
                 .iter()
-                .any(|it| it.wish.kinds().contains(&FaultKind::Liar)),
+                .any(|it| it.spec.kinds().contains(&FaultKind::Liar)),
             is_protected: !self.yes && cluster_config(status).is_some_and(|it| it.protected),
             consent: Consent::of(&ClusterDirectory::at(&status.directory)?, self.yes),
             keeps_history: cluster_config(status)

@@ -101,9 +101,11 @@ fn check_fault(scenario: &Scenario, step: &Step, errors: &mut Vec<Diagnostic>) {
             Err(why) => return Some(why.to_string()),
         };
         match action {
-            StepAction::Fault(wish) => {
+            StepAction::Fault(spec) => {
                 let by = String::new();
-                let injection = Injection { wish, flap, duration_millis, by, blind: false };
+                let mut injection = Injection::new(spec, by);
+                injection.flap = flap;
+                injection.duration_millis = duration_millis;
                 injection.start(FaultId(0), &view, model, 0).err().map(|why| why.to_string())
             }
             StepAction::ClientFault(injection) => {

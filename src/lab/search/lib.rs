@@ -22,6 +22,7 @@
 //! and words the [`Results`].
 
 mod accepted;
+mod assessment;
 mod assumptions;
 mod case;
 mod catalogue;
@@ -54,11 +55,11 @@ mod scenarios;
 mod search;
 mod services;
 mod shown_run;
-mod standing;
 mod store_changes;
 mod timeline;
 
 pub use accepted::{AcceptedError, AcceptedFailures};
+pub use assessment::{Assessment, Skip};
 pub use case::Given;
 pub use causes::{Cause, Group, Groups};
 pub use classification::FailureKind;
@@ -78,4 +79,3 @@ pub use runner::{MAX_WAITING, Progress, RunName, RunRequest, Runner};
 pub use scenarios::{InvalidScenario, check_services, describe, empty_scenario, fault_kinds};
 pub use search::search;
 pub use shown_run::{Reproduced, SHOWN_LINES, ShownRun};
-pub use standing::{Skip, Standing};

@@ -18,7 +18,9 @@ use crate::order::{self, Stage};
 use crate::phases::{Keys, Phase, condition_for};
 use crate::plan::{Fault, Form, Plan, PlannedFault, PlannedKind, Start};
 use crate::record::{Outcome, RunRecord};
-use kvraft_chaos::client::{self, ClientFaultKind, ClientFaultSpec, Method, TransientError};
+use kvraft_chaos::client::{
+    self, CallSelector, ClientFaultKind, ClientFaultSpec, Method, TransientError,
+};
 use kvraft_control::call_record::CallRecord;
 use kvraft_trial::program_link::is_successful;
 use kvraft_types::Random;
@@ -320,17 +322,17 @@ impl Planner {
             .map(|it| (count(&run.calls, &it) > count(&self.reference.calls, &it)).then_some(it));
         // Two faults that count the same calls would take them from each other.
         let aimed =
-            if let Fault::Client(spec) = &first.fault { spec.method.as_deref() } else { None };
+            if let Fault::Client(spec) = &first.fault { spec.method.as_ref() } else { None };
         let index = run.calls.iter().position(|call| {
             call.client == plan.client
                 && call.began_micros > hit
-                && aimed != Some(call.method.name())
+                && aimed.is_none_or(|aimed| aimed.name() != call.method.name())
                 && additional.iter().flatten().any(|method| *method == call.method)
         })?;
         let method = &run.calls[index].method;
         let error = ClientFaultKind::Error { error: TransientError::NoLeader };
         let mut spec = ClientFaultSpec::new(&plan.client, error);
-        spec.method = Some(method.to_string());
+        spec.method = Some(CallSelector::Method(method.clone()));
         spec.skip = count(&run.calls[..index], method) as u64;
         let fault = Some(Fault::Client(spec)).filter(|it| self.allows(it))?;
         let faults =

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::accepted::Observed;
+use crate::assessment::{Assessment, Skip};
 use crate::causes::{Cause, Group, Groups};
 use crate::classification::FailureKind;
 use crate::options::SearchOptions;
@@ -10,7 +11,6 @@ use crate::planner::Coverage;
 use crate::record::{Ending, Outcome, RunRecord};
 use crate::runner::{RunName, RunRequest};
 use crate::shown_run::ShownRun;
-use crate::standing::{Skip, Standing};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
@@ -63,16 +63,16 @@ pub struct Counts {
 }
 
 impl Counts {
-    fn add(&mut self, run: &RunRecord, standing: &Standing) {
+    fn add(&mut self, run: &RunRecord, assessment: &Assessment) {
         self.all += 1;
-        let count = match standing {
-            Standing::NoFailure if run.outcome() == Outcome::Passed => &mut self.passed,
-            Standing::NoFailure => &mut self.not_fired,
-            Standing::Allowed => &mut self.gave_up,
-            Standing::Advice => &mut self.advised,
-            Standing::Accepted(_) => &mut self.accepted,
-            Standing::Unconfirmed(_) => &mut self.unconfirmed,
-            Standing::Confirmed => &mut self.failed,
+        let count = match assessment {
+            Assessment::NoFailure if run.outcome() == Outcome::Passed => &mut self.passed,
+            Assessment::NoFailure => &mut self.not_fired,
+            Assessment::Allowed => &mut self.gave_up,
+            Assessment::Advice => &mut self.advised,
+            Assessment::Accepted(_) => &mut self.accepted,
+            Assessment::Unconfirmed(_) => &mut self.unconfirmed,
+            Assessment::Confirmed => &mut self.failed,
         };
         *count += 1;
     }
@@ -216,21 +216,21 @@ impl<'o> Results<'o> {
     }
 
     /// Counts a run with faults, and shows it unless an earlier one deserves the report more.
-    pub(crate) fn add(&mut self, mut added: ShownRun, standing: &Standing) {
-        self.counts.add(&added.run, standing);
-        self.cases[added.case].counts.add(&added.run, standing);
+    pub(crate) fn add(&mut self, mut added: ShownRun, assessment: &Assessment) {
+        self.counts.add(&added.run, assessment);
+        self.cases[added.case].counts.add(&added.run, assessment);
         if let Some(cause) = added.cause() {
-            self.add_failure(added.group(cause), standing);
+            self.add_failure(added.group(cause), assessment);
         }
         self.add_service_exits(&added);
-        match standing {
-            Standing::NoFailure | Standing::Allowed => {
+        match assessment {
+            Assessment::NoFailure | Assessment::Allowed => {
                 added.failure = None;
                 self.remove_accepted_findings(&mut added);
             }
-            Standing::Confirmed => {}
+            Assessment::Confirmed => {}
             // Their findings belong to a failure that does not count.
-            Standing::Advice | Standing::Accepted(_) | Standing::Unconfirmed(_) => {
+            Assessment::Advice | Assessment::Accepted(_) | Assessment::Unconfirmed(_) => {
                 added.failure = None;
                 added.findings.clear();
             }
@@ -251,11 +251,11 @@ impl<'o> Results<'o> {
         }
     }
 
-    fn add_failure(&mut self, group: Group, standing: &Standing) {
-        match standing {
-            Standing::Advice => self.advice.add(group),
-            Standing::Accepted(entries) => self.add_accepted(group, entries),
-            Standing::Unconfirmed(doubt) => {
+    fn add_failure(&mut self, group: Group, assessment: &Assessment) {
+        match assessment {
+            Assessment::Advice => self.advice.add(group),
+            Assessment::Accepted(entries) => self.add_accepted(group, entries),
+            Assessment::Unconfirmed(doubt) => {
                 self.unconfirmed.add(Group { remark: Some(doubt.to_string()), ..group });
             }
             _ => self.failures.add(group),

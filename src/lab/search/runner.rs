@@ -8,12 +8,12 @@ use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
+use crate::assessment::{Assessment, Skip};
 use crate::classification::FailureKind;
 use crate::findings::EndState;
 use crate::questions::Advice;
 use crate::record::RunRecord;
 use crate::scenarios::InvalidScenario;
-use crate::standing::{Skip, Standing};
 use kvraft_scenario::Scenario;
 use kvraft_suite::TestId;
 
@@ -106,7 +106,7 @@ pub enum Progress<'a> {
         request: &'a RunRequest,
         run: &'a RunRecord,
         failure: Option<FailureKind>,
-        standing: &'a Standing,
+        assessment: &'a Assessment,
     },
     /// The last run has failed, and is examined when the search ends.
     Postponed,

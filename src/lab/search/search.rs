@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use crate::assessment::{Assessment, Skip};
 use crate::case::{Case, FAULT_ALLOWANCE, Given};
 use crate::classification::FailureKind;
 use crate::plan::Plan;
@@ -28,7 +29,6 @@ use crate::results::{CaseResult, Conclusion, Counts, Results, TimeUp};
 use crate::runner::{Progress, RunName, RunRequest, Runner};
 use crate::scenarios::{InvalidScenario, with_steps};
 use crate::shown_run::ShownRun;
-use crate::standing::{Skip, Standing};
 use jobs::{Ended, Jobs};
 use kvraft_suite::TestId;
 
@@ -413,8 +413,8 @@ impl<'a, R: Runner> Search<'a, '_, R> {
         run: &RunRecord,
     ) -> Result<(), R::Error> {
         (self.show)(Progress::Ended { request, run, failure: None, advice: None })?;
-        let standing = &Standing::NoFailure;
-        (self.show)(Progress::Counted { request, run, failure: None, standing })
+        let assessment = &Assessment::NoFailure;
+        (self.show)(Progress::Counted { request, run, failure: None, assessment })
     }
 
     /// Shows a run without faults in the report, until there is one with faults.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::check::Unmet;
 use kvraft_chaos::FaultKind;
 use kvraft_config::Address;
-use kvraft_control::{EventKind, SupervisorClient, requests};
+use kvraft_control::{EventKind, SupervisorClient};
 use kvraft_evidence::evidence_file;
 use kvraft_types::NodeId;
 
@@ -23,11 +23,11 @@ pub fn evidence_copy(report: &Path, node: NodeId) -> PathBuf {
 pub async fn check(supervisor: &Address, evidence_beside: Option<&Path>) -> Result<String, Unmet> {
     let supervisor = SupervisorClient::connect(supervisor).await?;
     let status = supervisor.status().await?;
-    let active = requests::faults(&supervisor).await?;
-    let events = requests::events(&supervisor, 0, RECENT_EVENTS, Duration::ZERO).await?;
+    let active = supervisor.faults().await?;
+    let events = supervisor.events(0, RECENT_EVENTS, Duration::ZERO).await?;
     let faults = events.iter().filter_map(|event| event.fault.as_deref()).chain(&active);
     let lies: Vec<_> =
-        faults.filter(|fault| fault.wish.kinds().contains(&FaultKind::Liar)).collect();
+        faults.filter(|fault| fault.spec.kinds().contains(&FaultKind::Liar)).collect();
     let copy = |node| evidence_beside.map(|report| evidence_copy(report, node));
     for event in events.iter().filter(|event| event.kind == EventKind::LiarConvicted) {
         if !lies.iter().any(|fault| event.node.is_some_and(|node| fault.nodes.contains(&node))) {

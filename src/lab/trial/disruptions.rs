@@ -17,7 +17,6 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use super::watchers::WatchPeriod;
-use kvraft_control::released::Event;
 use kvraft_control::{EventKind, NodeStatus};
 use kvraft_types::NodeId;
 
@@ -63,10 +62,6 @@ pub struct DisruptionTotals {
 
 impl Disruptions {
     /// Counts an event that the supervisor recorded.
-    pub fn happened(&mut self, event: &Event) {
-        self.count(&event.kind.as_str().into());
-    }
-
     pub(crate) fn count(&mut self, kind: &EventKind) {
         match kind {
             EventKind::LeaderChanged => self.leader_changes += 1,
@@ -115,17 +110,11 @@ mod tests {
     use super::*;
 
     fn report(node: u64, pid: u32, installed: u64) -> NodeStatus {
-        let json = serde_json::json!({
-            "node": node, "cluster": 1, "pid": pid, "role": "follower", "term": 1,
-            "voted_for": null, "leader": 1, "first_index": 1, "last_index": 1,
-            "durable_index": 1, "commit_index": 1, "applied_index": 1, "revision": 1, "keys": 0,
-            "state_hash": "", "uptime_millis": 0, "log_bytes": 0, "segments": 1,
-            "disk_full": false, "ready": true, "peers": [], "voters": [1, 2, 3], "learners": [],
-            "outgoing": [], "snapshot_index": null, "snapshot_bytes": 0, "transfer_target": null,
-            "durability": "fsync", "build": "", "faults": 0, "faults_version": 0,
-            "last_member": 0, "snapshots_installed": installed
-        });
-        serde_json::from_value(json).unwrap()
+        let mut status = NodeStatus::default();
+        status.node = NodeId(node);
+        status.pid = pid;
+        status.snapshots_installed = installed;
+        status
     }
 
     #[test]
@@ -152,11 +141,7 @@ mod tests {
     fn leader_changes_and_node_starts_are_counted_from_events() {
         let mut disruptions = Disruptions::default();
         for kind in ["node-started", "leader-changed", "leader-lost", "node-started"] {
-            let node = Some(NodeId(1));
-            let detail = String::new();
-            let event =
-                Event { sequence: 1, time_millis: 0, node, kind: kind.into(), detail, fault: None };
-            disruptions.happened(&event);
+            disruptions.count(&kind.into());
         }
         assert_eq!((disruptions.leader_changes, disruptions.node_starts), (1, 2));
     }

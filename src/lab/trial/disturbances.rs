@@ -116,7 +116,7 @@ impl Disturbances {
             if event.kind == EventKind::FaultEnded {
                 known.period.end = time;
                 // The fault of a drill was hidden until now.
-                if known.fault.wish == FaultSpec::Hidden {
+                if known.fault.spec == FaultSpec::Hidden {
                     known.fault = Fault::clone(fault);
                 }
             }
@@ -139,7 +139,7 @@ impl Disturbances {
 
     /// Returns the periods in which leases may have ended early. A stopped clock only delays them.
     pub fn wrong_clocks(&self) -> impl Iterator<Item = Range<u64>> {
-        let shortens_leases = |it: &&TimedFault| match &it.fault.wish {
+        let shortens_leases = |it: &&TimedFault| match &it.fault.spec {
             FaultSpec::Node { fault: NodeFault::Clock(ClockFault::Stop), .. } => false,
             other => other.lets_clients_see(Symptom::ShortLeases),
         };
@@ -170,7 +170,7 @@ impl Disturbances {
         let mut records = Vec::new();
         for TimedFault { fault, period } in self.faults.values() {
             if !own_names.contains(&fault.by) {
-                let kinds = fault.wish.kinds();
+                let kinds = fault.spec.kinds();
                 let name = Vec::from_iter(kinds.iter().map(|kind| kind.name())).join(", ");
                 let id = Some(fault.id);
                 records.push(InjectedFault {

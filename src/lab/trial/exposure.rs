@@ -130,7 +130,7 @@ fn why_without_effect(
         return Some("no effect, because its nodes were down");
     }
     let needs_kill =
-        matches!(fault.wish.kinds()[..], [FaultKind::DiskForget | FaultKind::DiskTear]);
+        matches!(fault.spec.kinds()[..], [FaultKind::DiskForget | FaultKind::DiskTear]);
     let has_kill =
         exits().any(|it| fault.nodes.contains(&it.node) && period.contains(&it.period.start));
     (needs_kill && !has_kill).then_some("no effect, because no node was killed meanwhile")
@@ -193,9 +193,9 @@ mod tests {
     fn disturbances(faults: Vec<(FaultSpec, Range<u64>)>) -> Disturbances {
         let view = ClusterView { all: NODES.into(), ..ClusterView::default() };
         let mut seen = Disturbances::default();
-        for (id, (wish, period)) in (1..).map(FaultId).zip(faults) {
+        for (id, (spec, period)) in (1..).map(FaultId).zip(faults) {
             let by = String::new();
-            let injection = Injection { wish, flap: None, duration_millis: None, by, blind: false };
+            let injection = Injection::new(spec, by);
             let fault = injection.start(id, &view, FaultModel::Crash, 0).unwrap();
             seen.faults.insert(id, TimedFault { fault, period });
         }

@@ -2,7 +2,7 @@
 
 use super::check::{TrialCheck, Unmet};
 use kvraft_config::Address;
-use kvraft_control::{ControlError, SupervisorClient, requests};
+use kvraft_control::{ControlError, SupervisorClient};
 
 /// `healed` is the result of ending the run's own faults.
 pub(crate) async fn check_healing(
@@ -11,7 +11,7 @@ pub(crate) async fn check_healing(
 ) -> TrialCheck {
     let others = async {
         healed?;
-        requests::faults(&SupervisorClient::connect(supervisor).await?).await
+        SupervisorClient::connect(supervisor).await?.faults().await
     };
     let healed = others.await.map(|others| match &others[..] {
         [] => "all faults have ended".to_owned(),

@@ -28,8 +28,7 @@ use super::node_exits::NodeExits;
 use super::obstacles::Obstacle;
 use super::wording::counted;
 use kvraft_config::Address;
-use kvraft_control::health::{ClusterReport, report_without_faults};
-use kvraft_control::{ClusterStatus, ControlError, Event, Role, SupervisorClient, requests};
+use kvraft_control::{ClusterStatus, ControlError, Event, Role, SupervisorClient};
 use kvraft_etcd_client::survey::{Contact, leadership};
 use kvraft_types::{NodeId, Term};
 
@@ -241,15 +240,15 @@ async fn poll_supervisor(
     loop {
         let began = history_handle.now();
         let leaderships = seen.borrow().leaderships.len();
-        let ClusterReport { status, health, .. } = report_without_faults(&supervisor).await?;
-        seen.borrow_mut().counters.record(&status, &health, history_handle.now());
-        let faults = requests::faults(&supervisor).await?;
+        let status = supervisor.status_without_faults().await?;
+        seen.borrow_mut().counters.record(&status, &status.health, history_handle.now());
+        let faults = supervisor.faults().await?;
         if status.consensus().capabilities().stable_leader {
             seen.borrow_mut().record_leader(&status, history_handle.now());
         }
         seen.borrow_mut().record_reports(&status, history_handle.began_on_calendar());
         let last = seen.borrow().last_event;
-        let events = requests::events(&supervisor, last, MAX_EVENTS, Duration::ZERO).await?;
+        let events = supervisor.events(last, MAX_EVENTS, Duration::ZERO).await?;
         let events = seen.borrow_mut().of_trial(events, history_handle.began_on_calendar());
         let is_quiet = faults.is_empty()
             && events.is_empty()
@@ -368,14 +367,11 @@ mod tests {
     #[test]
     fn events_from_before_the_trial_are_ignored() {
         let mut seen = LeaderObservations::default();
-        let event = |sequence| Event {
-            sequence,
-            time_millis: sequence,
-            node: Some(NodeId(1)),
-            kind: kvraft_control::EventKind::NodeStarted,
-            cause: Default::default(),
-            detail: String::new(),
-            fault: None,
+        let event = |sequence| {
+            let mut event = Event::new(sequence, kvraft_control::EventKind::NodeStarted);
+            event.sequence = sequence;
+            event.node = Some(NodeId(1));
+            event
         };
         assert_eq!(seen.of_trial(vec![event(7), event(8)], 8), [event(8)]);
         assert_eq!(seen.of_trial(Vec::new(), 8), []);

@@ -52,14 +52,14 @@ impl NodeCounters {
             !seen.faults.values().any(|TimedFault { fault, period }| {
                 period.start <= **time
                     && fault.nodes.contains(node)
-                    && fault.wish.kinds().iter().any(harms)
+                    && fault.spec.kinds().iter().any(harms)
             })
         })?;
         Some(format!("node {node} found its files damaged at {:.1} s", *time as f64 / 1e9))
     }
 
     fn unexplained_rejection(&self, seen: &Disturbances) -> Option<String> {
-        if seen.faults.values().any(|timed| timed.fault.wish.kinds().contains(&FaultKind::Liar)) {
+        if seen.faults.values().any(|timed| timed.fault.spec.kinds().contains(&FaultKind::Liar)) {
             return None;
         }
         let ((node, _), _) =
@@ -83,9 +83,9 @@ mod tests {
     fn corruption(node: NodeId, start: u64) -> Disturbances {
         let view = ClusterView { all: (1..=3).map(NodeId).collect(), ..ClusterView::default() };
         let fault = NodeFault::Corrupt(Corruption::default());
-        let wish = FaultSpec::Node { nodes: vec![NodeSelector::Node(node)], fault };
+        let spec = FaultSpec::Node { nodes: vec![NodeSelector::Node(node)], fault };
         let by = String::new();
-        let injection = Injection { wish, flap: None, duration_millis: None, by, blind: false };
+        let injection = Injection::new(spec, by);
         let fault = injection.start(FaultId(1), &view, FaultModel::Crash, 0).unwrap();
         let faults = [(FaultId(1), TimedFault { fault, period: start..start + 1 })].into();
         Disturbances { faults, ..Disturbances::default() }

@@ -24,7 +24,7 @@ impl NodeEndpoints {
 
     /// Returns the nodes that neither join nor leave.
     pub(crate) fn members(status: &ClusterStatus) -> Vec<NodeEndpoints> {
-        let members = status.nodes.iter().filter(|it| it.standing == MembershipIntent::Member);
+        let members = status.nodes.iter().filter(|it| it.intent == MembershipIntent::Member);
         members.map(NodeEndpoints::of).collect()
     }
 

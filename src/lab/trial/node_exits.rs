@@ -77,7 +77,7 @@ impl NodeExits {
 
     /// Must follow the events of the same poll.
     pub fn record_members(&mut self, status: &ClusterStatus) {
-        let members = status.nodes.iter().filter(|it| it.standing == MembershipIntent::Member);
+        let members = status.nodes.iter().filter(|it| it.intent == MembershipIntent::Member);
         let length = |log: &PathBuf| log.metadata().map_or(0, |it| it.len());
         self.logs = members.map(|it| (it.node, (it.log.clone(), length(&it.log)))).collect();
     }
@@ -145,7 +145,7 @@ fn oom_kills() -> Option<i64> {
 
 /// A node rightly exits if it has no memory, or cannot trust its disk.
 fn may_end_process(fault: &Fault, node: NodeId) -> bool {
-    let FaultSpec::Node { fault: of_node, .. } = &fault.wish else { return false };
+    let FaultSpec::Node { fault: of_node, .. } = &fault.spec else { return false };
     let effects = of_node.effects();
     let has_bad_disk = effects.disk.is_some_and(|disk| {
         disk.full || disk.sync_error || disk.read_errors > 0.0 || disk.write_errors > 0.0

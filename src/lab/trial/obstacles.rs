@@ -11,7 +11,6 @@ use super::check::Unmet;
 use super::disturbances::ActionKind;
 use super::wording::{counted, list};
 use kvraft_chaos::{DirectedLink, Fault};
-use kvraft_control::health::ClusterReport;
 use kvraft_control::{ClusterStatus, MembershipIntent, NodeState, State};
 use kvraft_health::Health;
 use kvraft_types::NodeId;
@@ -64,7 +63,7 @@ pub(crate) fn timeout(what: &str, obstacles: &[Obstacle]) -> Unmet {
 }
 
 fn action_on(node: &NodeState) -> Option<ActionKind> {
-    ActionKind::of_state(node.state).or(match node.standing {
+    ActionKind::of_state(node.state).or(match node.intent {
         MembershipIntent::Member => None,
         MembershipIntent::Joining => Some(ActionKind::AddMember),
         _ => Some(ActionKind::RemoveMember),
@@ -78,7 +77,8 @@ pub(crate) fn cut_links(fault: &Fault) -> impl Iterator<Item = DirectedLink> {
 }
 
 /// Returns the nodes that obstacles keep from following the leader.
-pub(crate) fn silenced_nodes(ClusterReport { status, faults, .. }: &ClusterReport) -> Vec<NodeId> {
+pub(crate) fn silenced_nodes(status: &ClusterStatus) -> Vec<NodeId> {
+    let faults = &status.active_faults;
     let is_silenced = |node: &&NodeState| {
         action_on(node).is_some() || faults.iter().any(|fault| silences(fault, node, status))
     };
@@ -86,7 +86,8 @@ pub(crate) fn silenced_nodes(ClusterReport { status, faults, .. }: &ClusterRepor
 }
 
 /// Returns the obstacles that cut a link or silence a node.
-pub(crate) fn silencing(ClusterReport { status, faults, .. }: &ClusterReport) -> Vec<Obstacle> {
+pub(crate) fn silencing(status: &ClusterStatus) -> Vec<Obstacle> {
+    let faults = &status.active_faults;
     let mut faults = faults.clone();
     faults.retain(|fault| {
         cut_links(fault).next().is_some()
@@ -112,23 +113,22 @@ fn silences(fault: &Fault, node: &NodeState, status: &ClusterStatus) -> bool {
 }
 
 /// True if obstacles silence some nodes, and all others are ready and form a quorum.
-pub fn serves_despite_obstacles(report: &ClusterReport) -> bool {
-    let status = &report.status;
-    let silenced = silenced_nodes(report);
+pub fn serves_despite_obstacles(status: &ClusterStatus) -> bool {
+    let silenced = silenced_nodes(status);
     let others = || status.nodes.iter().filter(|it| !silenced.contains(&it.node));
     let voters = status.view().voters;
     let serving = others().filter(|it| voters.contains(&it.node)).count();
     !silenced.is_empty()
         // Such a node may only be restarting, after a fault of the run itself.
         && status.nodes.iter().all(|it| it.state != State::Stopping)
-        && report.health.health != Health::NotReady
+        && status.health.health != Health::NotReady
         && others().all(NodeState::is_ready)
         && status.fault_model().is_quorum(serving, voters.len())
 }
 
 /// True if obstacles that outlast the Unix time `deadline_millis` leave no quorum.
-pub(crate) fn prevents_quorum(report: &ClusterReport, deadline_millis: u64) -> bool {
-    let ClusterReport { status, faults, .. } = report;
+pub(crate) fn prevents_quorum(status: &ClusterStatus, deadline_millis: u64) -> bool {
+    let faults = &status.active_faults;
     let is_lasting = |fault: &&Fault| fault.flap.is_none() && !fault.is_over(deadline_millis);
     let (lasting, passing): (Vec<_>, Vec<_>) = faults.iter().partition(is_lasting);
     let can_run = |node: &&NodeState| {

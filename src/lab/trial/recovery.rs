@@ -8,8 +8,7 @@ use super::check::Unmet;
 use super::obstacles::{self, Obstacle, prevents_quorum, serves_despite_obstacles, silenced_nodes};
 use super::wording::node_list;
 use kvraft_config::Address;
-use kvraft_control::SupervisorClient;
-use kvraft_control::health::{ClusterReport, cluster_report};
+use kvraft_control::{ClusterStatus, SupervisorClient};
 use kvraft_health::{HealthReport, ProblemKind};
 use kvraft_supervisor::launch::{self, LaunchError};
 use kvraft_text::unix_millis;
@@ -34,19 +33,19 @@ impl Recovery {
             Err(error) => return Recovery::of_all_nodes(Err(error.into())),
         };
         let deadline = unix_millis() + RECOVERY_TIMEOUT.as_millis() as u64;
-        let waited = launch::wait_for(&supervisor, RECOVERY_TIMEOUT, |report| {
-            if silenced_nodes(report).is_empty() && !prevents_quorum(report, deadline) {
-                return Ok(launch::has_started(report)? && is_final(&report.health));
+        let waited = launch::wait_for(&supervisor, RECOVERY_TIMEOUT, |status| {
+            if silenced_nodes(status).is_empty() && !prevents_quorum(status, deadline) {
+                return Ok(launch::has_started(status)? && is_final(&status.health));
             }
-            Ok(serves_despite_obstacles(report) || prevents_quorum(report, deadline))
+            Ok(serves_despite_obstacles(status) || prevents_quorum(status, deadline))
         });
         match waited.await {
-            Ok(report) if prevents_quorum(&report, deadline) => Recovery::prevented(
-                &report,
-                obstacles::silencing(&report),
+            Ok(status) if prevents_quorum(&status, deadline) => Recovery::prevented(
+                &status,
+                obstacles::silencing(&status),
                 "the cluster has no quorum",
             ),
-            Ok(report) => Recovery::reached(&report, began.elapsed()),
+            Ok(status) => Recovery::reached(&status, began.elapsed()),
             Err(error) => Recovery::failed(&supervisor, error).await,
         }
     }
@@ -55,9 +54,9 @@ impl Recovery {
         Recovery { outcome, omitted: Vec::new(), obstacles: Vec::new() }
     }
 
-    fn reached(report: &ClusterReport, took: Duration) -> Recovery {
-        let health = &report.health;
-        let omitted = silenced_nodes(report);
+    fn reached(status: &ClusterStatus, took: Duration) -> Recovery {
+        let health = &status.health;
+        let omitted = silenced_nodes(status);
         let outcome = if health.has(ProblemKind::AlarmCorrupt) {
             Err(Unmet::Broken(health.describe_problems()))
         } else if health.has(ProblemKind::AlarmNospace) {
@@ -69,24 +68,24 @@ impl Recovery {
         } else {
             Ok(format!("every node except {} was ready", node_list(&omitted)))
         };
-        Recovery { outcome, omitted, obstacles: obstacles::silencing(report) }
+        Recovery { outcome, omitted, obstacles: obstacles::silencing(status) }
     }
 
-    fn prevented(report: &ClusterReport, obstacles: Vec<Obstacle>, symptom: &str) -> Recovery {
+    fn prevented(status: &ClusterStatus, obstacles: Vec<Obstacle>, symptom: &str) -> Recovery {
         let why = format!("{symptom} under {}", obstacles::describe(&obstacles));
-        let omitted = report.status.nodes.iter().map(|it| it.node).collect();
+        let omitted = status.nodes.iter().map(|it| it.node).collect();
         Recovery { outcome: Err(Unmet::Unseen(why)), omitted, obstacles }
     }
 
     async fn failed(supervisor: &SupervisorClient, error: LaunchError) -> Recovery {
-        let report = match cluster_report(supervisor).await {
-            Ok(report) => report,
+        let status = match supervisor.status().await {
+            Ok(status) => status,
             Err(silent) => return Recovery::of_all_nodes(Err(silent.into())),
         };
-        let obstacles = Obstacle::all(&report.status, &report.faults);
+        let obstacles = Obstacle::all(&status, &status.active_faults);
         if !obstacles.is_empty() {
-            Recovery::prevented(&report, obstacles, "the cluster did not become ready")
-        } else if report.health.has(ProblemKind::DiskFull) {
+            Recovery::prevented(&status, obstacles, "the cluster did not become ready")
+        } else if status.health.has(ProblemKind::DiskFull) {
             Recovery::of_all_nodes(Err(Unmet::Unseen(error.to_string())))
         } else {
             Recovery::of_all_nodes(Err(error.into()))

@@ -54,7 +54,7 @@ fn independent(kinds: &[WorkloadKind]) -> impl Iterator<Item = WorkloadKind> {
     kinds.iter().copied().filter(|kind| *kind != WorkloadKind::Kubernetes)
 }
 
-/// Omits `kubernetes`, because the released type for this field has no such kind.
+/// The JSON lists only the kinds that have turns of their own.
 fn serialize_kinds<S: Serializer>(kinds: &[WorkloadKind], to: S) -> Result<S::Ok, S::Error> {
     to.collect_seq(independent(kinds))
 }

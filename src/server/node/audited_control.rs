@@ -10,7 +10,6 @@ use super::hold::{Hold, SaveMessages};
 use super::inbox::Gate;
 use super::saved_faults::SavedFaults;
 use kvraft_access::ConnectionAccess;
-use kvraft_control::health::NodeReport;
 use kvraft_control::{MemberAddress, NodeStatus, read_changes};
 use kvraft_health::Condition;
 use kvraft_schema::control_capnp::node as schema;
@@ -29,9 +28,9 @@ pub struct ControlServices {
 
 impl ControlServices {
     pub fn write_status(&self, mut results: schema::StatusResults) {
-        let status = (self.server.status)();
-        let condition = Some((self.condition)(&status));
-        NodeReport { status, condition }.write(results.get());
+        let mut status = (self.server.status)();
+        status.condition = Some((self.condition)(&status));
+        status.write_response(results.get());
     }
 
     pub fn write_members(&self, mut results: schema::MembersResults) {

@@ -6,8 +6,7 @@ use std::rc::Rc;
 use serde::{Deserialize, Serialize};
 
 use super::faults::{FAULTS_FILE, Faults};
-use kvraft_chaos::FaultTable;
-use kvraft_chaos::released::NodeFault;
+use kvraft_chaos::{FaultTable, NodeFault};
 use kvraft_config::replace_file;
 use kvraft_config::steady_clock::steady_millis;
 pub use kvraft_node_files::LEDGER_FILE;

@@ -174,43 +174,43 @@ impl<C: WireFormat, D: Disk> NodeView<C, D> {
             state: peer.state.to_owned(),
             silent_millis: peer.last_heard.map(|heard| now.since(heard).as_millis() as u64),
         });
-        NodeStatus {
-            node: self.config.node,
-            cluster: self.config.cluster,
-            pid: std::process::id(),
-            role: core.role.into(),
-            term: core.term,
-            voted_for: core.voted_for,
-            leader: core.leader,
-            first_index: core.first_index,
-            last_index: core.last_index,
-            durable_index: core.durable_index,
-            commit_index: core.commit_index,
-            applied_index: core.applied_index,
-            revision: status.revision,
-            keys: status.keys,
-            state_hash: format!("{:032x}", status.state_hash),
-            uptime_millis: self.clock.uptime().as_millis() as u64,
-            log_bytes: status.log.disk_bytes,
-            segments: status.log.segments.try_into().unwrap_or(u32::MAX),
-            disk_full: status.log.full,
-            ready: self.readiness(&status).is_ok(),
-            peers: peers.collect(),
-            voters: core.configuration.voters.iter().copied().collect(),
-            learners: core.configuration.learners.iter().copied().collect(),
-            outgoing: core.configuration.outgoing.iter().copied().collect(),
-            snapshot_index: Some(status.snapshot_index).filter(|index| index.0 > 0),
-            snapshot_bytes: status.log.snapshot_bytes,
-            transfer_target: core.transfer_to,
-            durability: self.config.durability,
-            build: build_info::node_version().to_owned(),
-            faults: self.faults.active_count().try_into().unwrap_or(u32::MAX),
-            faults_version: self.faults.version(),
-            last_member: status.last_member,
-            snapshots_installed: status.counters.snapshots_installed,
-            links,
-            served,
-        }
+        let mut node_status = NodeStatus::default();
+        node_status.node = self.config.node;
+        node_status.cluster = self.config.cluster;
+        node_status.pid = std::process::id();
+        node_status.role = core.role.into();
+        node_status.term = core.term;
+        node_status.voted_for = core.voted_for;
+        node_status.leader = core.leader;
+        node_status.first_index = core.first_index;
+        node_status.last_index = core.last_index;
+        node_status.durable_index = core.durable_index;
+        node_status.commit_index = core.commit_index;
+        node_status.applied_index = core.applied_index;
+        node_status.revision = status.revision;
+        node_status.keys = status.keys;
+        node_status.state_hash = format!("{:032x}", status.state_hash);
+        node_status.uptime_millis = self.clock.uptime().as_millis() as u64;
+        node_status.log_bytes = status.log.disk_bytes;
+        node_status.segments = status.log.segments.try_into().unwrap_or(u32::MAX);
+        node_status.disk_full = status.log.full;
+        node_status.ready = self.readiness(&status).is_ok();
+        node_status.peers = peers.collect();
+        node_status.voters = core.configuration.voters.iter().copied().collect();
+        node_status.learners = core.configuration.learners.iter().copied().collect();
+        node_status.outgoing = core.configuration.outgoing.iter().copied().collect();
+        node_status.snapshot_index = Some(status.snapshot_index).filter(|index| index.0 > 0);
+        node_status.snapshot_bytes = status.log.snapshot_bytes;
+        node_status.transfer_target = core.transfer_to;
+        node_status.durability = self.config.durability;
+        node_status.build = build_info::node_version().to_owned();
+        node_status.faults = self.faults.active_count().try_into().unwrap_or(u32::MAX);
+        node_status.faults_version = self.faults.version();
+        node_status.last_member = status.last_member;
+        node_status.snapshots_installed = status.counters.snapshots_installed;
+        node_status.links = links;
+        node_status.served = served;
+        node_status
     }
 }
 

@@ -128,8 +128,6 @@ fn the_commands_in_the_source_code_parse() {
     let mut commands = Vec::new();
     for (file, text) in texts(&["src", "bin"], "rs") {
         let mut add = |command: String| commands.push((file.clone(), command, Form::Mention));
-        let formats_options = text.contains("global.flag()") && !file.ends_with("tests.rs");
-        assert!(!formats_options, "{file} formats a command as text");
         for found in built.captures_iter(&text) {
             let options = option.captures_iter(&found[2]).map(|it| format!(" {} 1", &it[1]));
             let options = String::from_iter(options).replace("--duration 1", "--duration 1s");

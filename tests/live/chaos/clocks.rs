@@ -1,8 +1,7 @@
 //! Clock faults and their effect on elections.
 
 use kvraft::testing::Cluster;
-use kvraft_chaos::ClockFault;
-use kvraft_chaos::released::{NodeFault, NodeSelector};
+use kvraft_chaos::{ClockFault, NodeFault, NodeSelector};
 use kvraft_types::Term;
 
 use super::support::{assert_fully_healed, node_fault};
@@ -13,7 +12,7 @@ fn term(cluster: &Cluster) -> Term {
     cluster.status().unwrap().term
 }
 
-fn clock(who: NodeSelector, fault: ClockFault) -> kvraft_chaos::released::FaultSpec {
+fn clock(who: NodeSelector, fault: ClockFault) -> kvraft_chaos::FaultSpec {
     node_fault(who, NodeFault::Clock(fault))
 }
 

@@ -3,9 +3,10 @@
 use std::time::{Duration, Instant};
 
 use kvraft::testing::Cluster;
-use kvraft_chaos::released::{FaultSpec, NodeFault, NodeSelector};
+use kvraft_chaos::catalog::Corruption;
+use kvraft_chaos::{FaultSpec, NodeFault, NodeSelector};
 use kvraft_client::{Client, Options};
-use kvraft_control::State;
+use kvraft_control::{EventKind, State};
 use kvraft_storage::inspect::{Inspection, inspect};
 use kvraft_storage::{DiskFaultPolicy, ReadOnlyDisk, Recovered};
 use kvraft_types::{LogIndex, NodeId};
@@ -179,12 +180,15 @@ fn a_flipped_bit_is_found_and_repaired_from_the_others() {
     assert_fully_healed(&cluster);
     let victim = follower(&cluster);
     cluster
-        .inject(node_fault(NodeSelector::Node(victim), NodeFault::Corrupt { segment: Some(0) }))
+        .inject(node_fault(
+            NodeSelector::Node(victim),
+            NodeFault::Corrupt(Corruption { segment: Some(0), ..Corruption::default() }),
+        ))
         .unwrap();
     assert_eq!(state(&cluster, victim), State::Stopped);
     assert!(inspect_log(&cluster, victim).is_damaged);
     let history = cluster.events().unwrap();
-    assert!(history.iter().any(|event| event.kind == "log-corrupted"), "{history:?}");
+    assert!(history.iter().any(|event| event.kind == EventKind::LogCorrupted), "{history:?}");
     cluster.heal(&[]).unwrap();
     wait_until("it runs", || state(&cluster, victim) == State::Running);
     assert_fully_healed(&cluster);

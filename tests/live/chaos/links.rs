@@ -7,9 +7,8 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use kvraft::testing::{Cluster, TIMEOUT};
-use kvraft_chaos::Flap;
 use kvraft_chaos::link::Policy;
-use kvraft_chaos::released::{FaultSpec, Injection, LinkSelector, Links, NodeSelector};
+use kvraft_chaos::{FaultSpec, Flap, Injection, LinkSelector, Links, NodeSelector};
 use kvraft_client::{Client, Options};
 use kvraft_config::{Address, Transport};
 use kvraft_control::{ClusterStatus, NodeClient};
@@ -288,15 +287,9 @@ fn a_flapping_fault_comes_and_goes() {
     let cluster = start_cluster(5);
     let flap = Some(Flap { on_millis: 150, off_millis: 150 });
     let spec = link(NodeSelector::Node(NodeId(1)), NodeSelector::Node(NodeId(2)), Policy::cut());
-    cluster
-        .inject_as(Injection {
-            wish: spec,
-            flap,
-            duration_millis: None,
-            by: "a test".into(),
-            blind: false,
-        })
-        .unwrap();
+    let mut injection = Injection::new(spec, "a test");
+    injection.flap = flap;
+    cluster.inject_as(injection).unwrap();
     let first = cluster.status().unwrap().node(NodeId(1)).unwrap().http;
     let is_cut = || scrape(&first.to_string()).contains("kvraft_link_fault_active{peer=\"2\"} 1");
     for _ in 0..2 {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kvraft::testing::{Cluster, TIMEOUT};
-use kvraft_chaos::released::{FaultSpec, NodeFault, NodeSelector};
+use kvraft_chaos::{FaultSpec, NodeFault, NodeSelector};
 use kvraft_control::{NodeClient, State};
 use kvraft_types::NodeId;
 

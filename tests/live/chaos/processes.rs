@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use kvraft::testing::Cluster;
-use kvraft_chaos::released::{FaultSpec, Injection, NodeFault, NodeSelector};
+use kvraft_chaos::catalog::{Corruption, CrashLoop, Memory, SlowCpu};
+use kvraft_chaos::{FaultSpec, Injection, NodeFault, NodeSelector};
 use kvraft_control::State;
 use kvraft_process::Identity;
 use kvraft_types::NodeId;
@@ -88,7 +89,7 @@ fn a_killed_or_terminated_node_stays_down_until_healed() {
 fn the_supervisor_keeps_restarting_a_node_in_an_injected_crash_loop() {
     let cluster = start_cluster(5);
     let victim = NodeId(3);
-    let fault = NodeFault::CrashLoop { every_millis: 100 };
+    let fault = NodeFault::CrashLoop(CrashLoop { every_millis: 100 });
     cluster.inject(node_fault(NodeSelector::Node(victim), fault)).unwrap();
     let mut pids = BTreeSet::new();
     wait_until("the node has started eight times", || {
@@ -138,7 +139,7 @@ fn a_slow_node_is_paused_part_of_the_time() {
     let cluster = start_cluster(5);
     let victim = NodeId(2);
     cluster
-        .inject(node_fault(NodeSelector::Node(victim), NodeFault::SlowCpu { share: 0.4 }))
+        .inject(node_fault(NodeSelector::Node(victim), NodeFault::SlowCpu(SlowCpu { share: 0.4 })))
         .unwrap();
     let comes_and_goes = |cluster: &Cluster| {
         let pid = pid(cluster, victim).unwrap();
@@ -173,7 +174,7 @@ fn a_slow_node_is_paused_part_of_the_time() {
     cluster.heal(&[]).unwrap();
     assert_eq!(guards(&cluster), []);
     cluster
-        .inject(node_fault(NodeSelector::Node(victim), NodeFault::SlowCpu { share: 0.1 }))
+        .inject(node_fault(NodeSelector::Node(victim), NodeFault::SlowCpu(SlowCpu { share: 0.1 })))
         .unwrap();
     let guard = guards(&cluster).remove(0);
     wait_until("it stands still", || process_state(pid(&cluster, victim).unwrap()) == 'T');
@@ -196,13 +197,8 @@ fn a_new_fault_takes_over_a_node_from_one_that_is_being_healed() {
     ] {
         let spec = || node_fault(NodeSelector::Node(victim), kind.clone());
         let first = cluster.inject(spec()).unwrap().fault;
-        let injection = Injection {
-            wish: spec(),
-            flap: None,
-            duration_millis: Some(60_000),
-            by: "a test".to_owned(),
-            blind: false,
-        };
+        let mut injection = Injection::new(spec(), "a test");
+        injection.duration_millis = Some(60_000);
         // Send both requests at once, so that the second fault is recorded but not yet applied when
         // the first is healed.
         let (second, healed) = cluster.block_on(async {
@@ -232,7 +228,7 @@ fn a_recorded_but_unapplied_fault_is_applied_later_or_ended() {
     cluster.heal(&[killed.id]).unwrap();
     wait_until("it runs", || state(&cluster, spared) == State::Running);
     cluster
-        .inject(node_fault(NodeSelector::Node(slow), NodeFault::SlowCpu { share: 0.3 }))
+        .inject(node_fault(NodeSelector::Node(slow), NodeFault::SlowCpu(SlowCpu { share: 0.3 })))
         .unwrap();
     let guard = guards(&cluster).remove(0);
     let before = pid(&cluster, spared);
@@ -273,7 +269,7 @@ fn a_node_that_exceeds_its_memory_limit_exits_and_restarts() {
     let cluster = start_cluster(5);
     let victim = cluster.nodes().into_iter().find(|id| *id != cluster.leader().unwrap()).unwrap();
     let before = limit(pid(&cluster, victim).unwrap());
-    let of = |bytes| node_fault(NodeSelector::Node(victim), NodeFault::Memory { bytes });
+    let of = |bytes| node_fault(NodeSelector::Node(victim), NodeFault::Memory(Memory { bytes }));
     let generous = cluster.inject(of(1 << 30)).unwrap().fault;
     assert_eq!(limit(pid(&cluster, victim).unwrap()), (1 << 30).to_string());
     let first = pid(&cluster, victim);
@@ -299,7 +295,7 @@ fn a_node_that_exceeds_its_memory_limit_exits_and_restarts() {
 fn a_node_that_starts_with_a_memory_limit_has_backtraces_disabled() {
     let cluster = start_cluster(1);
     let node = NodeId(1);
-    let limit = NodeFault::Memory { bytes: 1 << 30 };
+    let limit = NodeFault::Memory(Memory { bytes: 1 << 30 });
     cluster.inject(node_fault(NodeSelector::Node(node), limit)).unwrap();
     cluster.restart(node).unwrap();
     wait_until("it runs", || state(&cluster, node) == State::Running);
@@ -312,10 +308,13 @@ fn a_node_that_starts_with_a_memory_limit_has_backtraces_disabled() {
 fn invalid_faults_are_refused_without_effect() {
     let cluster = start_cluster(3);
     for (wrong, why) in [
-        (NodeFault::SlowCpu { share: 1.5 }, "1 % to 99 %"),
-        (NodeFault::CrashLoop { every_millis: 0 }, "from 10 ms to 1 h"),
-        (NodeFault::Memory { bytes: 0 }, "must be above zero"),
-        (NodeFault::Corrupt { segment: Some(77) }, "no segment 77"),
+        (NodeFault::SlowCpu(SlowCpu { share: 1.5 }), "1 % to 99 %"),
+        (NodeFault::CrashLoop(CrashLoop { every_millis: 0 }), "from 10 ms to 1 h"),
+        (NodeFault::Memory(Memory { bytes: 0 }), "must be above zero"),
+        (
+            NodeFault::Corrupt(Corruption { segment: Some(77), ..Corruption::default() }),
+            "no segment 77",
+        ),
     ] {
         let refused = cluster
             .inject(node_fault(NodeSelector::Node(NodeId(1)), wrong))
@@ -325,7 +324,7 @@ fn invalid_faults_are_refused_without_effect() {
     }
     let several = FaultSpec::Node {
         nodes: vec![NodeSelector::All],
-        fault: NodeFault::Corrupt { segment: None },
+        fault: NodeFault::Corrupt(Corruption::default()),
     };
     let refused = cluster.inject(several).unwrap_err().to_string();
     assert!(refused.contains("one node at a time"), "{refused}");

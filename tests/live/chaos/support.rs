@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kvraft::testing::Cluster;
-use kvraft_chaos::released::{FaultSpec, NodeFault, NodeSelector};
+use kvraft_chaos::{FaultSpec, NodeFault, NodeSelector};
 use kvraft_control::State;
 use kvraft_types::NodeId;
 

@@ -6,8 +6,9 @@ use std::time::Duration;
 use futures::future::join_all;
 
 use kvraft::testing::Cluster;
+use kvraft_chaos::catalog::Liar;
 use kvraft_chaos::link::Policy;
-use kvraft_chaos::released::{FaultSpec, Links, NodeFault, NodeSelector};
+use kvraft_chaos::{FaultSpec, Links, NodeFault, NodeSelector};
 use kvraft_client::{Client, Consistency, Options, Range};
 use kvraft_config::Address;
 use kvraft_consensus::raft::Raft;
@@ -96,7 +97,7 @@ fn a_client_without_a_key_is_refused() {
 #[test]
 fn reads_are_true_and_fresh_while_keys_change_and_a_node_deceives() {
     let cluster = start();
-    let fault = NodeFault::liar([Lie::DeceiveClients].into());
+    let fault = NodeFault::Liar(Liar::telling([Lie::DeceiveClients].into()));
     cluster.inject(FaultSpec::Node { nodes: vec![NodeSelector::Node(NodeId(1))], fault }).unwrap();
     let (client, acknowledged) = (cluster.client().unwrap(), Cell::new(0));
     let write = async |key: u32| {
@@ -140,7 +141,7 @@ fn a_read_succeeds_if_its_confirmation_takes_longer_than_the_first_attempt() {
 #[test]
 fn each_write_of_an_etcd_client_takes_effect_once() {
     let cluster = start();
-    let fault = NodeFault::liar([Lie::Equivocate].into());
+    let fault = NodeFault::Liar(Liar::telling([Lie::Equivocate].into()));
     cluster.inject(FaultSpec::Node { nodes: vec![NodeSelector::Node(NodeId(4))], fault }).unwrap();
     let endpoints = cluster.etcd_endpoints().unwrap();
     cluster.block_on(async {

@@ -80,7 +80,7 @@ fn stopped_paused_and_started_nodes_are_reported() {
     cluster.wait_ready().unwrap();
     assert_eq!(cluster.get("b").unwrap().unwrap(), "2");
     let kinds: Vec<String> =
-        cluster.events().unwrap().into_iter().map(|event| event.kind).collect();
+        cluster.events().unwrap().into_iter().map(|event| event.kind.to_string()).collect();
     for kind in ["node-paused", "node-resumed", "node-stopped", "leader-changed"] {
         assert!(kinds.iter().any(|it| it == kind), "{kind}: {kinds:?}");
     }

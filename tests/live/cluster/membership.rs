@@ -144,7 +144,8 @@ fn membership_changes_under_load_lose_no_write() {
         assert!(!cluster.directory().node(follower).path().exists(), "it was purged");
         load.stop_and_check().await;
     });
-    let kinds: Vec<String> = cluster.events().unwrap().into_iter().map(|it| it.kind).collect();
+    let kinds: Vec<String> =
+        cluster.events().unwrap().into_iter().map(|it| it.kind.to_string()).collect();
     let count = |kind: &str| kinds.iter().filter(|it| *it == kind).count();
     assert_eq!(
         ["member-joining", "member-added", "member-promoted", "member-removed"].map(count),

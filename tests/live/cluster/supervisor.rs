@@ -10,10 +10,9 @@ use std::process::Command;
 use std::time::Duration;
 
 use kvraft_config::{ClusterConfig, ClusterDirectory};
-use kvraft_control::released::Event;
 use kvraft_control::{
-    Action, ClusterStatus, ControlError, MembershipIntent, NodeState, Retired, State, Stopped,
-    SupervisorClient,
+    Action, ClusterStatus, ControlError, Event, EventKind, MembershipIntent, NodeState, Retired,
+    State, Stopped, SupervisorClient,
 };
 use kvraft_process::Identity;
 use kvraft_supervisor::leak_check;
@@ -367,7 +366,7 @@ fn stale_state_after_a_power_cut_harms_no_other_process() {
     let status = supervisor.wait("nodes", |status| pids(status).len() == 2);
     assert!(!pids(&status).contains(&pid));
     assert!(!socket.exists(), "the stale socket is gone");
-    assert!(supervisor.events().iter().any(|event| event.kind == "stale-state"));
+    assert!(supervisor.events().iter().any(|event| event.kind == EventKind::StaleState));
     supervisor.down();
     assert!(!bystander.has_exited(), "the unrelated process still runs");
 }
@@ -409,12 +408,12 @@ fn events_are_recorded_and_can_be_awaited() {
     });
     killed.unwrap();
     let news = news.unwrap();
-    assert_eq!((news[0].sequence, news[0].kind.as_str()), (last + 1, "node-killed"));
+    assert_eq!((news[0].sequence, &news[0].kind), (last + 1, &EventKind::NodeKilled));
     supervisor.down();
     supervisor.start();
     supervisor.wait("the node", |status| supervisor.is_up(&status.nodes[0]));
     let events = supervisor.events();
-    let kinds: Vec<&str> = events.iter().map(|event| event.kind.as_str()).collect();
+    let kinds: Vec<String> = events.iter().map(|event| event.kind.to_string()).collect();
     let expected = [
         "supervisor-started",
         "node-started",
@@ -464,7 +463,7 @@ fn joining_nodes_are_restarted_and_removed_nodes_are_not() {
     let status = supervisor.wait("all but node 3", |status| {
         status.nodes.len() == 3 && status.nodes.iter().all(|node| supervisor.is_up(node))
     });
-    let joining: Vec<_> = status.nodes.iter().map(|node| node.standing).collect();
+    let joining: Vec<_> = status.nodes.iter().map(|node| node.intent).collect();
     assert_eq!(
         joining,
         [MembershipIntent::Member, MembershipIntent::Member, MembershipIntent::Joining]

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use kvraft::testing::Cluster;
-use kvraft_chaos::released::{FaultSpec, NodeSelector};
+use kvraft_chaos::{FaultSpec, NodeSelector};
 use kvraft_consensus::raft::{Message, Raft};
 use kvraft_consensus::{Input, Payload};
 use kvraft_node_files::ring;

@@ -65,9 +65,8 @@ fn a_node_that_stays_cut_off_without_a_known_fault() {
     // Only the nodes learn of this fault, as if their network had failed.
     let status: ClusterStatus = serde_json::from_value(cluster.json("cluster status")).unwrap();
     let node = &status.nodes[2];
-    let wish = FaultSpec::Isolate { nodes: vec![NodeSelector::Node(node.node)] };
-    let injection =
-        Injection { wish, flap: None, duration_millis: None, by: String::new(), blind: false };
+    let spec = FaultSpec::Isolate { nodes: vec![NodeSelector::Node(node.node)] };
+    let injection = Injection::new(spec, "");
     let fault = injection.start(FaultId(1), &status.view(), status.fault_model(), 0).unwrap();
     block_on(async {
         for node in &status.nodes {

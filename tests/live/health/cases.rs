@@ -16,7 +16,8 @@ use super::alarms::{fill, raise_corrupt};
 use super::witness::{Served, try_all};
 use crate::support::http::{HttpClient, metric};
 use crate::support::{Kind, TestCluster, block_on, wait_until};
-use kvraft_chaos::released::{LIAR, LINK_KINDS, NODE_KINDS};
+use kvraft_chaos::FaultKind;
+use kvraft_chaos::catalog::Layer;
 
 /// A sample takes one of this many faults.
 const SAMPLE_STEP: usize = 14;
@@ -65,7 +66,7 @@ fn allowance(fault: &str) -> Option<Allowance> {
     }
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 enum Group {
     Links,
     Processes,
@@ -73,15 +74,17 @@ enum Group {
 }
 
 impl Group {
+    fn of(kind: FaultKind) -> Option<Group> {
+        Some(match kind.description()?.layer {
+            Layer::Node { .. } if kind.name().starts_with("disk-") => Group::Disks,
+            Layer::Node { .. } => Group::Processes,
+            Layer::Links => Group::Links,
+        })
+    }
+
     fn faults(self) -> Vec<&'static str> {
-        let is_of_disk = |kind: &&str| kind.starts_with("disk-");
-        let of_nodes = NODE_KINDS.into_iter().chain([LIAR]);
-        let kinds = match self {
-            Group::Links => LINK_KINDS.to_vec(),
-            Group::Processes => of_nodes.filter(|kind| !is_of_disk(kind)).collect(),
-            Group::Disks => of_nodes.filter(is_of_disk).collect(),
-        };
-        kinds.into_iter().flat_map(faults_of).copied().collect()
+        let kinds = FaultKind::ALL.iter().filter(|kind| Group::of(**kind) == Some(self));
+        kinds.flat_map(|kind| faults_of(kind.name())).copied().collect()
     }
 }
 

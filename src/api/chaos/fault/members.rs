@@ -17,8 +17,8 @@ pub fn for_members(fault: &Fault, view: &ClusterView, model: FaultModel) -> Opti
         NodeSelector::Node(id) => view.all.contains(id),
         _ => true,
     };
-    let mut wish = fault.resolved_spec();
-    match &mut wish {
+    let mut spec = fault.resolved_spec();
+    match &mut spec {
         FaultSpec::Partition { groups } => {
             place_new_nodes(fault, view, groups);
             groups.iter_mut().for_each(|group| group.retain(is_member));
@@ -40,13 +40,13 @@ pub fn for_members(fault: &Fault, view: &ClusterView, model: FaultModel) -> Opti
         }
         _ => {}
     }
-    let Resolved { links, nodes, .. } = wish.resolve(view, model).ok()?;
+    let Resolved { links, nodes, .. } = spec.resolve(view, model).ok()?;
     if links == fault.links && nodes == fault.nodes {
         return Some(fault.clone());
     }
     let spent = fault.spent.intersection(&nodes).copied().collect();
     let affects_any = !links.is_empty() || !nodes.is_empty();
-    affects_any.then(|| Fault { wish, links, nodes, spent, ..fault.clone() })
+    affects_any.then(|| Fault { spec, links, nodes, spent, ..fault.clone() })
 }
 
 /// Puts new nodes on the side with the most voters, because no other side can add a member.
@@ -66,7 +66,7 @@ pub fn without_node(fault: &Fault, node: NodeId) -> Option<Fault> {
     let mut rest = fault.clone();
     rest.nodes.remove(&node);
     rest.spent.remove(&node);
-    if let FaultSpec::Node { nodes, .. } = &mut rest.wish {
+    if let FaultSpec::Node { nodes, .. } = &mut rest.spec {
         *nodes = rest.nodes.iter().copied().map(NodeSelector::Node).collect();
     }
     (!rest.nodes.is_empty()).then_some(rest)
@@ -85,13 +85,12 @@ mod tests {
         let all: BTreeSet<NodeId> = nodes.iter().copied().map(NodeId).collect();
         let voters = all.iter().copied().filter(|id| id.0 <= 5).collect();
         let mut view = ClusterView { all, voters, leader: Some(NodeId(1)), ..Default::default() };
-        view.standing.leader = view.leader;
+        view.progress.leader = view.leader;
         view
     }
 
-    fn start(wish: FaultSpec) -> Fault {
-        let injection =
-            Injection { wish, flap: None, duration_millis: None, by: String::new(), blind: false };
+    fn start(spec: FaultSpec) -> Fault {
+        let injection = Injection::new(spec, "");
         injection.start(FaultId(1), &view(&[1, 2, 3, 4, 5]), FaultModel::Crash, 0).unwrap()
     }
 

@@ -24,7 +24,7 @@ impl Fault {
     /// Returns a request that has the effect of this fault, and names no role.
     pub(super) fn resolved_spec(&self) -> FaultSpec {
         let has_role = |list: &[NodeSelector]| list.iter().any(is_role);
-        match &self.wish {
+        match &self.spec {
             FaultSpec::Partition { groups } if has_role(&groups.concat()) => {
                 FaultSpec::Partition { groups: self.groups().into_iter().map(selectors).collect() }
             }
@@ -100,12 +100,11 @@ mod tests {
     use kvraft_consensus::FaultModel;
 
     /// Starts the fault in a cluster that node 2 leads.
-    fn start(nodes: u64, wish: FaultSpec) -> Fault {
+    fn start(nodes: u64, spec: FaultSpec) -> Fault {
         let (all, leader) = ((1..=nodes).map(NodeId).collect::<Nodes>(), Some(NodeId(2)));
-        let standing = ClusterProgress { leader, ..ClusterProgress::default() };
-        let view = ClusterView { voters: all.clone(), all, leader, standing };
-        let injection =
-            Injection { wish, flap: None, duration_millis: None, by: String::new(), blind: false };
+        let progress = ClusterProgress { leader, ..ClusterProgress::default() };
+        let view = ClusterView { voters: all.clone(), all, leader, progress };
+        let injection = Injection::new(spec, "");
         injection.start(FaultId(1), &view, FaultModel::Crash, 0).unwrap()
     }
 
@@ -113,7 +112,7 @@ mod tests {
     fn a_fault_names_the_nodes_that_had_the_roles() {
         let link = LinkSelector { from: Leader, to: Followers, both: true };
         let cut = FaultSpec::Link { links: Links::These(vec![link]), policy: Policy::cut() };
-        for (nodes, wish, text) in [
+        for (nodes, spec, text) in [
             (3, FaultSpec::Partition { groups: vec![vec![Leader]] }, "partition 2 | 1,3"),
             (5, FaultSpec::Partition { groups: vec![vec![Majority]] }, "partition 4,5 | 1,2,3"),
             (2, FaultSpec::Isolate { nodes: vec![Leader] }, "isolate 2"),
@@ -124,7 +123,7 @@ mod tests {
             (3, cut, "cut on 1-2,2-3"),
             (3, FaultSpec::Node { nodes: vec![Leader], fault: NodeFault::Pause }, "pause 2"),
         ] {
-            let fault = start(nodes, wish);
+            let fault = start(nodes, spec);
             assert_eq!(fault.to_string(), text);
             let again = start(nodes, fault.resolved_spec());
             assert_eq!((again.links, again.nodes), (fault.links, fault.nodes), "{text}");

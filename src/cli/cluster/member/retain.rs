@@ -10,7 +10,6 @@ use crate::common::units::parse_positive_duration;
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format};
 use kvraft_config::{HostPort, PEER_PORT};
-use kvraft_control::requests;
 use kvraft_types::NodeId;
 
 /// Remove every member of a cluster on other machines that is not on one of these hosts
@@ -51,7 +50,7 @@ pub async fn run(global: &Global, command: Retain) -> CommandResult {
     }
     let supervisor = global.cluster().supervisor().await?;
     for (node, host) in leaving.iter().rev() {
-        let call = requests::member_remove(&supervisor, *node, false, command.timeout);
+        let call = supervisor.member_remove(*node, false, command.timeout);
         with_progress(&supervisor, &format!("removing node {node}"), call).await?;
         match global.output {
             Format::Json => {}

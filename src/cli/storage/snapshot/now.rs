@@ -11,7 +11,7 @@ use crate::common::supervisor_call::with_progress;
 use crate::common::units::parse_positive_duration;
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format};
-use kvraft_control::{SnapshotResult, requests};
+use kvraft_control::SnapshotResult;
 use kvraft_supervisor::engine::Feature;
 use kvraft_types::NodeId;
 
@@ -71,7 +71,7 @@ async fn run(global: &Global, command: Now) -> CommandResult {
         SnapshotTarget::All => None,
         SnapshotTarget::Node(node) => Some(node),
     };
-    let call = requests::take_snapshot(&supervisor, node, command.timeout);
+    let call = supervisor.take_snapshot(node, command.timeout);
     let taken = with_progress(&supervisor, "taking snapshots", call)
         .await
         .map_err(|failure| failure.suggest("check the nodes", global.command("cluster status")))?;

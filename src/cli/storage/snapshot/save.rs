@@ -104,10 +104,10 @@ struct SnapshotSaveOutput {
 /// Says why the command waits, long before its time is over.
 async fn warn_without_quorum(global: &Global) -> Infallible {
     tokio::time::sleep(QUORUM_WARNING_DELAY).await;
-    if let SupervisorView::Report(report) = global.cluster().supervisor_view().await
-        && !report.health.has_quorum()
+    if let SupervisorView::Report(status) = global.cluster().supervisor_view().await
+        && !status.health.has_quorum()
     {
-        health::warn(global, &Diagnosis::of(&report));
+        health::warn(global, &Diagnosis::of(&status));
         output::hint("this command waits for a quorum; --stale saves one node's data without one");
     }
     std::future::pending().await

@@ -136,7 +136,7 @@ impl PageTraffic {
     }
 
     fn members(&self) -> BTreeSet<NodeId> {
-        self.supervisor.report().status.nodes.iter().map(|node| node.node).collect()
+        self.supervisor.status().nodes.iter().map(|node| node.node).collect()
     }
 
     /// Ends the clients of removed members, and returns the members that have no client yet.

@@ -17,8 +17,7 @@ use super::selection::Selection;
 use kvraft_backup_file::UnpackError;
 use kvraft_client::ClientError;
 use kvraft_config::{ConfigError, Endpoint, LayoutError};
-use kvraft_control::health::ClusterReport;
-use kvraft_control::{ControlError, RequestError};
+use kvraft_control::ControlError;
 use kvraft_engine::Unsupported;
 use kvraft_node_files::DataError;
 use kvraft_supervisor::launch::LaunchError;
@@ -68,7 +67,7 @@ pub enum HandleError {
     WriteInto { directory: PathBuf, source: io::Error },
     /// Error of a call that the operator has followed.
     #[error(transparent)]
-    LongCall(RequestError),
+    LongCall(kvraft_control::RequestError),
     #[error(transparent)]
     Operator(OperatorError),
 
@@ -127,7 +126,7 @@ pub enum SupervisorView {
     /// The client has endpoints, which may belong to any cluster.
     Elsewhere,
     Silent,
-    Report(Box<ClusterReport>),
+    Report(Box<kvraft_control::health::ClusterReport>),
 }
 
 fn list(nodes: &[NodeId]) -> String {

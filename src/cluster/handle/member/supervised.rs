@@ -10,9 +10,7 @@ use crate::nodes::best_view;
 use crate::supervision::follow;
 use crate::{Activity, ClusterHandle, HandleError, Kind, Notice, etcd_commands, token};
 use kvraft_config::etcd::NAME_PREFIX;
-use kvraft_control::{
-    ClusterStatus, LeaderTransfer, MembershipIntent, State, SupervisorClient, requests,
-};
+use kvraft_control::{ClusterStatus, LeaderTransfer, MembershipIntent, State, SupervisorClient};
 use kvraft_types::NodeId;
 
 /// Node that has joined a cluster of this machine.
@@ -52,7 +50,7 @@ pub async fn add_node(
     timeout: Duration,
 ) -> Result<Added, HandleError> {
     let _token = token::lend(cluster, supervisor).await?;
-    let call = requests::member_add(supervisor, node, is_learner, timeout);
+    let call = supervisor.member_add(node, is_learner, timeout);
     let node = follow(cluster, supervisor, Activity::AddingNode, call).await?;
     Ok(Added { node, commands: report_addition(cluster, supervisor, node, is_learner).await })
 }
@@ -90,7 +88,7 @@ pub async fn promote(
         return Ok(Change::Unneeded(node));
     }
     let _token = token::lend(cluster, &supervisor).await?;
-    let call = requests::member_promote(&supervisor, node, timeout);
+    let call = supervisor.member_promote(node, timeout);
     let promoted = follow(cluster, &supervisor, Activity::Promoting(node), call).await;
     promoted.map_err(unfinished(cluster, UnfinishedChange::Promote(node)))?;
     Ok(made(&supervisor, node, began).await)
@@ -110,7 +108,7 @@ pub async fn remove(cluster: &ClusterHandle, removal: Removal) -> Result<Change,
         check_quorum(cluster, &supervisor).await?;
         _token = token::lend(cluster, &supervisor).await?;
     }
-    let call = requests::member_remove(&supervisor, node, purges, timeout);
+    let call = supervisor.member_remove(node, purges, timeout);
     let removed = follow(cluster, &supervisor, Activity::Removing(node), call).await;
     removed.map_err(unfinished(cluster, UnfinishedChange::Remove { node, purges }))?;
     Ok(made(&supervisor, node, began).await)
@@ -127,7 +125,7 @@ pub async fn transfer(
         None => None,
     };
     let _token = token::lend(cluster, &supervisor).await?;
-    let call = requests::transfer(&supervisor, to, timeout);
+    let call = supervisor.transfer(to, timeout);
     let transferred = follow(cluster, &supervisor, Activity::TransferringLeadership, call).await;
     transferred.map_err(|cause| {
         MemberError::Transfer { cluster: cluster.selection.clone(), cause: Box::new(cause) }.into()
@@ -160,7 +158,7 @@ fn has_role(status: &ClusterStatus, node: NodeId, is_learner: bool) -> bool {
     let Some(view) = leader.filter(|view| view.outgoing.is_empty()) else { return false };
     let listed = if is_learner { &view.learners } else { &view.voters };
     listed.contains(&node)
-        && status.node(node).is_some_and(|it| it.standing == MembershipIntent::Member)
+        && status.node(node).is_some_and(|it| it.intent == MembershipIntent::Member)
 }
 
 async fn made(supervisor: &SupervisorClient, node: NodeId, began: Instant) -> Change {

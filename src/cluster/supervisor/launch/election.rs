@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use super::{Until, wait};
 use kvraft_config::{ClusterConfig, ClusterDirectory, Timings};
-use kvraft_control::health::{ClusterReport, cluster_report};
 use kvraft_control::{ClusterStatus, ControlError, SupervisorClient};
 use kvraft_health::ElectionTimeout;
 
@@ -29,9 +28,10 @@ pub(crate) fn leader_timeout(timings: &Timings, timeouts: &[ElectionTimeout]) ->
 /// Gives a cluster without a leader the time to elect one. It reports no error, because the
 /// caller's next request can say better what is missing.
 pub async fn wait_for_election(client: &SupervisorClient) {
-    let Ok(ClusterReport { status, health, .. }) = cluster_report(client).await else { return };
+    let Ok(status) = client.status().await else { return };
     if status.leader.is_none() {
-        let timeout = leader_timeout(&timings(&status).unwrap_or_default(), &health.grown_timeouts);
+        let timeout =
+            leader_timeout(&timings(&status).unwrap_or_default(), &status.health.grown_timeouts);
         let _ = wait(client, Until::Leader, timeout.min(MAX_TIMEOUT), |_| {}).await;
     }
 }

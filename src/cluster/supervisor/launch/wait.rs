@@ -1,13 +1,12 @@
 //! Waiting for a cluster to reach a state of health.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
 use super::LaunchError;
 use crate::poll_interval;
-use kvraft_control::health::{ClusterReport, cluster_report, judge};
+use kvraft_control::health::ClusterReport;
 use kvraft_control::{ClusterStatus, State, SupervisorClient};
 use kvraft_process::spawn::last_lines;
 
@@ -27,28 +26,28 @@ pub async fn wait(
     timeout: Duration,
     mut progress: impl FnMut(&ClusterStatus),
 ) -> Result<ClusterStatus, LaunchError> {
-    let report = wait_for(client, timeout, |report| {
-        progress(&report.status);
-        is_reached(until, report)
+    let reached = wait_for(client, timeout, |status| {
+        progress(status);
+        is_reached(until, status)
     });
-    Ok(report.await?.status)
+    Ok(reached.await?.status)
 }
 
 /// True if the condition holds. Fails if it cannot hold until an operator acts.
-pub fn is_reached(until: Until, report: &ClusterReport) -> Result<bool, LaunchError> {
+pub fn is_reached(until: Until, status: &ClusterStatus) -> Result<bool, LaunchError> {
     match until {
-        Until::Leader => Ok(report.status.leader.is_some()),
-        Until::Ready => check_nodes(&report.status).map(|()| report.health.is_ready),
+        Until::Leader => Ok(status.leader.is_some()),
+        Until::Ready => check_nodes(status).map(|()| status.health.is_ready),
     }
 }
 
 /// True if every node that should run follows a leader. Commands that start a cluster wait only
 /// for this, because a full cluster must start before it can be repaired.
-pub fn has_started(report: &ClusterReport) -> Result<bool, LaunchError> {
-    check_nodes(&report.status).map(|()| report.health.has_started)
+pub fn has_started(status: &ClusterReport) -> Result<bool, LaunchError> {
+    check_nodes(status).map(|()| status.health.has_started)
 }
 
-/// Waits until `is_done` accepts a report, or fails.
+/// Waits until `is_done` accepts a status, or fails.
 pub async fn wait_for(
     client: &SupervisorClient,
     timeout: Duration,
@@ -57,12 +56,12 @@ pub async fn wait_for(
     let end = Instant::now() + timeout;
     loop {
         let start = Instant::now();
-        let report = cluster_report(client).await?;
-        if is_done(&report)? {
-            return Ok(report);
+        let status = ClusterReport::from(client.status().await?);
+        if is_done(&status)? {
+            return Ok(status);
         }
         if Instant::now() >= end {
-            let (name, why) = (report.status.name, report.health.describe_problems());
+            let (name, why) = (status.name.clone(), status.health.describe_problems());
             return Err(LaunchError::NotReady { name, patience: timeout, why });
         }
         sleep(poll_interval::after(start.elapsed())).await;
@@ -79,9 +78,4 @@ fn check_nodes(status: &ClusterStatus) -> Result<(), LaunchError> {
     let log = lost.log.display();
     let why = format!("node {} failed: {problem}\nlast lines of {log}:\n{output}", lost.node);
     Err(LaunchError::NodeFailed { name: status.name.clone(), why })
-}
-
-/// Describes which nodes keep a cluster from being ready, and why.
-pub fn describe_not_ready(status: &ClusterStatus) -> String {
-    judge(status, &BTreeMap::new()).describe_problems()
 }

@@ -21,11 +21,11 @@ use kvraft_types::NodeId;
 const SAVE_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl FaultDistributor {
-    /// Checks that the nodes' faults can be changed, and that they can enforce `wish` themselves.
+    /// Checks that the nodes' faults can be changed, and that they can enforce `spec` themselves.
     /// Does nothing for a cluster on this machine.
-    pub async fn check_remote_faults(&self, wish: Option<&FaultSpec>) -> Result<(), Refusal> {
+    pub async fn check_remote_faults(&self, spec: Option<&FaultSpec>) -> Result<(), Refusal> {
         let Some(cluster) = self.cluster.remote.as_ref() else { return Ok(()) };
-        if let Some(FaultSpec::Node { fault, .. }) = wish
+        if let Some(FaultSpec::Node { fault, .. }) = spec
             && !fault.effects().is_enforced_by_node()
         {
             return Err(Refusal::RemoteFault(fault.clone()));

@@ -45,7 +45,7 @@ use poll::RemotePoller;
 pub use client_access::ClientAccess;
 pub use place::RemoteOptions;
 
-/// Longest election timeout of a node that is too old to report it: the default of a host.
+/// Longest election timeout of a node that does not report it: the default of a host.
 const ASSUMED_ELECTION_TIMEOUT_MILLIS: u64 = 2_000;
 
 /// Reason why a cluster cannot be used.

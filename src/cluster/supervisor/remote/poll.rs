@@ -185,7 +185,7 @@ impl RemotePoller {
         }
     }
 
-    fn record_answer(self: &Rc<Self>, Answer { report, condition, .. }: Answer) {
+    fn record_answer(self: &Rc<Self>, Answer { report, .. }: Answer) {
         let (id, now) = (report.node, self.nodes.now());
         let has_restarted = {
             let mut state = self.cluster.state_mut();
@@ -197,7 +197,6 @@ impl RemotePoller {
                 drop(node.lifecycle.answered());
             }
             (node.last_response, node.report) = (now, Some((report, unix_millis())));
-            node.condition = condition;
             state.chaos.starts += u64::from(has_restarted);
             has_restarted
         };

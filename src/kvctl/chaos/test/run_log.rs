@@ -7,7 +7,7 @@ use super::wording;
 use kvraft_cli::failure::Failure;
 use kvraft_cli::output::{self, Format};
 use kvraft_search::{
-    FailureKind, Outcome, Progress, RunName, RunRecord, RunRequest, SearchOptions, Skip, Standing,
+    Assessment, FailureKind, Outcome, Progress, RunName, RunRecord, RunRequest, SearchOptions, Skip,
 };
 
 pub struct RunLog {
@@ -46,13 +46,13 @@ impl RunLog {
                 };
                 self.print_run(request, run, &label)
             }
-            Progress::Counted { request, run, failure, standing } => {
-                self.add_counted(request, run, failure, standing);
-                match standing {
-                    Standing::Unconfirmed(doubt) => {
+            Progress::Counted { request, run, failure, assessment } => {
+                self.add_counted(request, run, failure, assessment);
+                match assessment {
+                    Assessment::Unconfirmed(doubt) => {
                         self.print(format!("{} is unconfirmed: {doubt}", request.name))
                     }
-                    Standing::Accepted(_) => self.print("    a known failure".to_owned()),
+                    Assessment::Accepted(_) => self.print("    a known failure".to_owned()),
                     _ => Ok(()),
                 }
             }
@@ -88,31 +88,31 @@ impl RunLog {
         request: &RunRequest,
         run: &RunRecord,
         failure: Option<FailureKind>,
-        standing: &Standing,
+        assessment: &Assessment,
     ) {
         let test = &request.scenario.test;
-        let standing_name = match standing {
-            Standing::NoFailure => None,
-            Standing::Allowed | Standing::Advice => Some("allowed"),
-            Standing::Accepted(_) => Some("accepted"),
-            Standing::Unconfirmed(_) => Some("unconfirmed"),
-            Standing::Confirmed => Some("confirmed"),
+        let assessment_name = match assessment {
+            Assessment::NoFailure => None,
+            Assessment::Allowed | Assessment::Advice => Some("allowed"),
+            Assessment::Accepted(_) => Some("accepted"),
+            Assessment::Unconfirmed(_) => Some("unconfirmed"),
+            Assessment::Confirmed => Some("confirmed"),
         };
         self.json.push(json!({
             "name": request.name.to_string(), "test": test, "outcome": run.outcome(),
-            "failure": failure, "standing": standing_name, "exit_code": run.exit_code,
+            "failure": failure, "standing": assessment_name, "exit_code": run.exit_code,
             "seconds": run.lasted.as_secs_f64(), "faults": run.faults,
         }));
-        let mut status = match standing {
-            Standing::Confirmed => TestCaseStatus::non_success(NonSuccessKind::Failure),
-            Standing::NoFailure if run.outcome() == Outcome::Passed => TestCaseStatus::success(),
+        let mut status = match assessment {
+            Assessment::Confirmed => TestCaseStatus::non_success(NonSuccessKind::Failure),
+            Assessment::NoFailure if run.outcome() == Outcome::Passed => TestCaseStatus::success(),
             // The search only skips a single test that fails by itself.
-            Standing::NoFailure if run.outcome().is_failure() && test.is_none() => {
+            Assessment::NoFailure if run.outcome().is_failure() && test.is_none() => {
                 TestCaseStatus::non_success(NonSuccessKind::Failure)
             }
             _ => TestCaseStatus::skipped(),
         };
-        let remark = standing_name.map_or(String::new(), |name| format!(" ({name})"));
+        let remark = assessment_name.map_or(String::new(), |name| format!(" ({name})"));
         status.set_message(format!("the command {}{remark}", run.ending()));
         status.set_description(fault_lines(run));
         let mut case = TestCase::new(request.name.to_string(), status);

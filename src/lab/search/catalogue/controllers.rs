@@ -192,7 +192,7 @@ impl<'a> Builder<'a> {
         {
             for error in ERRORS {
                 let mut spec = selecting(Kind::Error { error }, read, skip);
-                spec.method = Some(CallSelector::Reads.name().to_owned());
+                spec.method = Some(CallSelector::Reads);
                 let variant = Form::Once.deferred_if(error != TooManyRequests);
                 self.add(read, Phase::Watching, variant, vec![from_the_start(spec)]);
             }
@@ -399,7 +399,7 @@ fn writes_from(kind: Kind, write: &Write<'_>) -> ClientFaultSpec {
     let mut spec = selecting(kind, write.call, write.earlier);
     // The other faults select writes by default.
     if matches!(kind, Kind::Error { .. }) {
-        spec.method = Some(CallSelector::Writes.name().to_owned());
+        spec.method = Some(CallSelector::Writes);
     }
     spec
 }

@@ -22,10 +22,10 @@ use std::time::Duration;
 use crate::phases::{CallGroup, ClientProfile, Hold, Keys, MAX_TTL, Phase};
 use crate::plan::{Fault, Form, Plan, PlannedFault, Start, StoreFault, Variant};
 use crate::record::RunRecord;
+use kvraft_chaos::NodeSelector;
 use kvraft_chaos::client::{
-    ClientFaultKind as Kind, ClientFaultSpec, Direction, Method, TransientError,
+    CallSelector, ClientFaultKind as Kind, ClientFaultSpec, Direction, Method, TransientError,
 };
-use kvraft_chaos::{NodeSelector, released};
 use kvraft_scenario::program::{ServiceFault, ServiceFaultKind};
 use kvraft_types::{NodeId, Random};
 
@@ -245,7 +245,7 @@ impl Builder<'_> {
             return;
         }
         let mut spec = self.spec(Kind::Error { error: TransientError::Timeout });
-        spec.nodes = vec![released::NodeSelector::Node(NodeId(call.node))];
+        spec.nodes = vec![NodeSelector::Node(NodeId(call.node))];
         spec.count = None;
         let fault = Fault::Client(spec);
         let Some(start) = self.start_after(0, &fault, self.long) else { return };
@@ -342,7 +342,7 @@ impl Builder<'_> {
         let alike = earlier.filter(|call| call.method == group.method && group.keys.selects(call));
         let skip = alike.count();
         let mut spec = self.selecting(kind, &group.keys, skip);
-        spec.method = Some(group.method.to_string());
+        spec.method = Some(CallSelector::Method(group.method.clone()));
         spec
     }
 

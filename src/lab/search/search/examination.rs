@@ -10,6 +10,7 @@
 use std::time::Duration;
 
 use super::{Halt, Next, Search, Step};
+use crate::assessment::{Assessment, Doubt};
 use crate::classification::FailureKind;
 use crate::complaint::complaints;
 use crate::findings::{Finding, FindingKind};
@@ -17,7 +18,6 @@ use crate::record::RunRecord;
 use crate::reduction;
 use crate::runner::{Progress, RunName, RunRequest, Runner};
 use crate::shown_run::{Reproduced, ShownRun};
-use crate::standing::{Doubt, Standing};
 use kvraft_scenario::Scenario;
 
 /// Number of repetitions that may pass before a failure counts as unconfirmed.
@@ -51,17 +51,17 @@ impl<R: Runner> Search<'_, '_, R> {
             None => self.judge_findings(&mut shown, &mut failed_control).await,
         };
         // The run is worth keeping, even if its examination was interrupted.
-        let standing = match (&judged, failure) {
-            (Ok(standing), _) => standing.clone(),
-            (Err(_), Some(_)) => Standing::Unconfirmed(Doubt::Unfinished),
-            (Err(_), None) => Standing::NoFailure,
+        let assessment = match (&judged, failure) {
+            (Ok(assessment), _) => assessment.clone(),
+            (Err(_), Some(_)) => Assessment::Unconfirmed(Doubt::Unfinished),
+            (Err(_), None) => Assessment::NoFailure,
         };
-        let counted = self.count(&request, shown, &standing);
+        let counted = self.count(&request, shown, &assessment);
         judged?;
         counted?;
         match failed_control {
             Some((request, run)) => Ok(self.take_failure_without_faults(index, request, run)?),
-            None => Ok(self.next_after(index, failure, &standing)),
+            None => Ok(self.next_after(index, failure, &assessment)),
         }
     }
 
@@ -80,11 +80,11 @@ impl<R: Runner> Search<'_, '_, R> {
         run: RunRecord,
     ) -> Result<(), R::Error> {
         let shown = self.describe(index, request, run);
-        let known = shown.failure.and_then(|kind| self.known_standing(&shown, kind));
-        let harmless = known.filter(|standing| *standing != Standing::Confirmed);
-        let standing = harmless.unwrap_or(Standing::Unconfirmed(Doubt::Unfinished));
+        let known = shown.failure.and_then(|kind| self.known_assessment(&shown, kind));
+        let harmless = known.filter(|assessment| *assessment != Assessment::Confirmed);
+        let assessment = harmless.unwrap_or(Assessment::Unconfirmed(Doubt::Unfinished));
         let reported = std::mem::take(&mut self.results.shown);
-        let counted = self.count(request, shown, &standing);
+        let counted = self.count(request, shown, &assessment);
         self.results.shown = reported;
         counted
     }
@@ -107,15 +107,15 @@ impl<R: Runner> Search<'_, '_, R> {
         &mut self,
         request: &RunRequest,
         shown: ShownRun,
-        standing: &Standing,
+        assessment: &Assessment,
     ) -> Result<(), R::Error> {
         let counted = (self.show)(Progress::Counted {
             request,
             run: &shown.run,
             failure: shown.failure,
-            standing,
+            assessment,
         });
-        self.results.add(shown, standing);
+        self.results.add(shown, assessment);
         counted
     }
 
@@ -123,16 +123,16 @@ impl<R: Runner> Search<'_, '_, R> {
         &mut self,
         index: usize,
         failure: Option<FailureKind>,
-        standing: &Standing,
+        assessment: &Assessment,
     ) -> Next {
         let options = self.results.options;
         let has_others = self.cases.len() > 1;
         let case = &mut self.cases[index];
-        case.doubts += u32::from(matches!(standing, Standing::Unconfirmed(_)));
+        case.doubts += u32::from(matches!(assessment, Assessment::Unconfirmed(_)));
         // One bug is enough for a test, and the other tests can use its time.
-        let is_bug = *standing == Standing::Confirmed && failure > Some(FailureKind::GaveUp);
+        let is_bug = *assessment == Assessment::Confirmed && failure > Some(FailureKind::GaveUp);
         case.is_retired |= is_bug && has_others && case.planner.is_some();
-        if *standing != Standing::Confirmed || options.keep_going {
+        if *assessment != Assessment::Confirmed || options.keep_going {
             Next::Continue
         } else if options.has_given_faults {
             // A suite of scenarios reports on each of them.
@@ -154,23 +154,23 @@ impl<R: Runner> Search<'_, '_, R> {
         shown: &mut ShownRun,
         kind: FailureKind,
         failed_control: &mut FailedControl,
-    ) -> Step<Standing, R> {
+    ) -> Step<Assessment, R> {
         if shown.run.has_fired()
-            && let Some(standing) = self.known_standing(shown, kind)
+            && let Some(assessment) = self.known_assessment(shown, kind)
         {
-            return Ok(standing);
+            return Ok(assessment);
         }
         // A test may fail by itself, for example at a file that its first run has left.
         *failed_control = self.control(shown.case, 1).await?;
         if failed_control.is_some() {
-            return Ok(Standing::Unconfirmed(Doubt::FailsWithoutFaults));
+            return Ok(Assessment::Unconfirmed(Doubt::FailsWithoutFaults));
         }
         if !shown.run.has_fired() {
-            return Ok(Standing::Unconfirmed(Doubt::NeverFired));
+            return Ok(Assessment::Unconfirmed(Doubt::NeverFired));
         }
         shown.findings = self.findings(shown.case, &shown.run);
         if self.results.options.repeat == 0 {
-            return Ok(Standing::Confirmed);
+            return Ok(Assessment::Confirmed);
         }
 
         let case = &self.cases[shown.case];
@@ -180,7 +180,7 @@ impl<R: Runner> Search<'_, '_, R> {
         let mut reproduced = Reproduced::default();
         while reproduced.failures < needed {
             if reproduced.runs - reproduced.failures > ALLOWED_MISSES {
-                return Ok(Standing::Unconfirmed(Doubt::NotRepeated));
+                return Ok(Assessment::Unconfirmed(Doubt::NotRepeated));
             }
             let run = self.repeat(shown.case, &shown.scenario, kind, &mut reproduced).await?;
             shown.repeated_headlines.extend(run.map(|run| complaints(&run).remove(0).headline));
@@ -190,24 +190,27 @@ impl<R: Runner> Search<'_, '_, R> {
         let controls = u32::from(is_short) + doubts + misses;
         *failed_control = self.control(shown.case, controls).await?;
         Ok(match failed_control {
-            Some(_) => Standing::Unconfirmed(Doubt::FailsWithoutFaults),
-            None => Standing::Confirmed,
+            Some(_) => Assessment::Unconfirmed(Doubt::FailsWithoutFaults),
+            None => Assessment::Confirmed,
         })
     }
 
-    /// Returns the standing of a failure that needs no further run.
-    fn known_standing(&self, shown: &ShownRun, kind: FailureKind) -> Option<Standing> {
+    /// Returns the assessment of a failure that needs no further run.
+    fn known_assessment(&self, shown: &ShownRun, kind: FailureKind) -> Option<Assessment> {
         let options = self.results.options;
         if shown.advice.is_some() {
-            return Some(Standing::Advice);
+            return Some(Assessment::Advice);
         }
         if options.allows(kind) {
-            return Some(Standing::Allowed);
+            return Some(Assessment::Allowed);
         }
         if let Some(entries) = options.accepted.matching(&shown.observed()) {
-            return Some(Standing::Accepted(entries));
+            return Some(Assessment::Accepted(entries));
         }
-        self.results.failures.has_like(&shown.group(shown.cause()?)).then_some(Standing::Confirmed)
+        self.results
+            .failures
+            .has_like(&shown.group(shown.cause()?))
+            .then_some(Assessment::Confirmed)
     }
 
     /// Removes the findings of a passed run that do not hold up.
@@ -215,20 +218,20 @@ impl<R: Runner> Search<'_, '_, R> {
         &mut self,
         shown: &mut ShownRun,
         failed_control: &mut FailedControl,
-    ) -> Step<Standing, R> {
+    ) -> Step<Assessment, R> {
         let index = shown.case;
         let has_control = self.cases[index].baseline.as_ref().is_some_and(|it| it.has_control);
         if !has_control && shown.findings.iter().any(|finding| finding.suspicious) {
             shown.findings.clear();
             *failed_control = self.control(index, 1).await?;
             if failed_control.is_some() {
-                return Ok(Standing::NoFailure);
+                return Ok(Assessment::NoFailure);
             }
             shown.findings = self.findings(index, &shown.run);
         }
         let is_difference = |finding: &Finding| finding.kind == FindingKind::EndStateDiffers;
         if !shown.findings.iter().any(is_difference) {
-            return Ok(Standing::NoFailure);
+            return Ok(Assessment::NoFailure);
         }
         // The services may still have been at work, or the run may differ by chance.
         shown.findings.retain(|finding| !is_difference(finding));
@@ -239,7 +242,7 @@ impl<R: Runner> Search<'_, '_, R> {
             shown.findings.push(Finding { micros: shown.run.ended_micros(), ..difference });
             baseline.stop_comparing_end_states();
         }
-        Ok(Standing::NoFailure)
+        Ok(Assessment::NoFailure)
     }
 
     /// Makes and shows a run that does not count for the results.

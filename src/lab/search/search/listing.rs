@@ -7,10 +7,10 @@ use std::rc::Rc;
 use tokio::time::Instant;
 
 use super::{Halt, Search, Step};
+use crate::assessment::Skip;
 use crate::case::{Case, Given};
 use crate::record::RunRecord;
 use crate::runner::{Progress, RunName, RunRequest, Runner};
-use crate::standing::Skip;
 use kvraft_suite::{TestId, is_name_of, single_tests};
 use kvraft_types::Random;
 

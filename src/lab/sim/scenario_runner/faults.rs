@@ -85,15 +85,7 @@ fn index_of(id: NodeId) -> usize {
 
 impl<C: SimulatedCore> Simulation<C> {
     fn table(&self, of: usize) -> FaultTable {
-        Fault::table(0, &self.injected_faults(), self.nodes[of].id)
-    }
-
-    /// Adds the effects of the scenario's faults to a link's policy.
-    pub fn with_injected(&self, policy: Policy, from: usize, to: usize) -> Policy {
-        if self.injected.is_empty() {
-            return policy;
-        }
-        policy.and(&self.table(from).policy(self.nodes[to].id, millis(self.now)))
+        Fault::table(0, self.injected.iter().map(|(_, fault)| fault), self.nodes[of].id)
     }
 
     /// Returns the `network` of a link, followed by each of the scenario's faults on it.
@@ -125,15 +117,11 @@ impl<C: SimulatedCore> Simulation<C> {
         runner: &mut SimScenarioRunner,
         index: usize,
         step: &Step,
-        wish: &FaultSpec,
+        spec: &FaultSpec,
     ) -> Result<Option<String>, PropertyViolation> {
-        let injection = Injection {
-            wish: wish.clone(),
-            flap: step.flap,
-            duration_millis: step.lasts.map(|lasts| lasts.as_millis() as u64),
-            by: runner.scenario.name.clone(),
-            blind: false,
-        };
+        let mut injection = Injection::new(spec.clone(), runner.scenario.name.clone());
+        injection.flap = step.flap;
+        injection.duration_millis = step.lasts.map(|lasts| lasts.as_millis() as u64);
         let (id, view) = (FaultId(runner.faults), self.view());
         let fault = match injection.start(id, &view, C::FAULT_MODEL, millis(self.now)) {
             Ok(fault) => fault,
@@ -142,7 +130,7 @@ impl<C: SimulatedCore> Simulation<C> {
         runner.faults += 1;
         self.story.record(self.now, || format!("— {fault}"));
         self.mix(runner.faults);
-        self.add_injected(index, &fault);
+        self.injected.push((index, fault.clone()));
         for id in &fault.nodes {
             self.begin_effects(index_of(*id), &self.effects_on(&fault, *id))?;
         }
@@ -205,8 +193,8 @@ impl<C: SimulatedCore> Simulation<C> {
     ) -> Result<bool, PropertyViolation> {
         let now = millis(self.now);
         let before = self.injected.len();
-        while let Some(over) = self.injected_faults().iter().position(|fault| fault.is_over(now)) {
-            let (step, fault) = self.remove_injected(over);
+        while let Some(over) = self.injected.iter().position(|(_, fault)| fault.is_over(now)) {
+            let (step, fault) = self.injected.remove(over);
             runner.timeline.ended(step, at);
             self.end_on_nodes(runner, &fault)?;
             self.apply_injected(runner);
@@ -233,13 +221,13 @@ impl<C: SimulatedCore> Simulation<C> {
         let at = runner.began.map_or(Duration::ZERO, |began| self.now.since(began));
         let mut count = 0;
         while let Some(position) =
-            self.injected_faults().iter().position(|it| is(&it.effects_on(id)))
+            self.injected.iter().position(|(_, fault)| is(&fault.effects_on(id)))
         {
             count += 1;
             let nodes = &mut self.injected[position].1.nodes;
             nodes.remove(&id);
             if nodes.is_empty() {
-                let (step, _) = self.remove_injected(position);
+                let (step, _) = self.injected.remove(position);
                 runner.timeline.ended(step, at);
             }
         }
@@ -264,7 +252,7 @@ impl<C: SimulatedCore> Simulation<C> {
         runner: &mut SimScenarioRunner,
     ) -> PropertyResult {
         let now = millis(self.now);
-        for fault in self.injected_faults() {
+        for (_, fault) in self.injected.clone() {
             let after = now.saturating_sub(fault.since_millis);
             let Some(effects) = fault.nodes.first().map(|id| fault.effects_on(*id)) else {
                 continue;
@@ -313,8 +301,7 @@ impl<C: SimulatedCore> Simulation<C> {
     }
 
     pub(super) fn heal_injected(&mut self, runner: &mut SimScenarioRunner) -> PropertyResult {
-        let all: Vec<_> = (0..self.injected.len()).map(|_| self.remove_injected(0)).collect();
-        for (step, fault) in all {
+        for (step, fault) in std::mem::take(&mut self.injected) {
             if let Some(began) = runner.began {
                 runner.timeline.ended(step, self.now.since(began));
             }

@@ -10,7 +10,6 @@
 
 mod admin;
 pub mod faults;
-mod injected;
 mod verdict;
 
 use std::sync::Arc;

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use kvraft_chaos::catalog::Corruption;
 use kvraft_chaos::link::Policy;
-use kvraft_chaos::released::{FaultSpec, LinkSelector, Links, NodeFault, NodeSelector};
+use kvraft_chaos::{FaultSpec, LinkSelector, Links, NodeFault, NodeSelector};
 use kvraft_config::DiskFaultPolicy;
 
 /// Remedy for a fault.
@@ -26,7 +27,7 @@ pub struct Exercise {
     /// Advice on the repair, shown after the drill.
     pub lesson: &'static str,
     /// Returns the fault to inject. The argument is a follower, for faults that affect one.
-    pub wish: fn(NodeSelector) -> FaultSpec,
+    pub spec: fn(NodeSelector) -> FaultSpec,
 }
 
 fn node_fault(who: NodeSelector, fault: NodeFault) -> FaultSpec {
@@ -46,7 +47,7 @@ pub const EXERCISES: &[Exercise] = &[
         what: "a follower was killed and did not come back",
         remedy: Remedy::Node,
         lesson: "kvctl node start N: nobody notices a dead follower until the next one dies",
-        wish: |follower| node_fault(follower, NodeFault::Kill),
+        spec: |follower| node_fault(follower, NodeFault::Kill),
     },
     Exercise {
         name: "dead-leader",
@@ -54,14 +55,14 @@ pub const EXERCISES: &[Exercise] = &[
         remedy: Remedy::Node,
         lesson: "kvctl node start N: the other nodes elected a leader within a second, but now \
                  tolerate one failure fewer",
-        wish: |_| node_fault(NodeSelector::Leader, NodeFault::Kill),
+        spec: |_| node_fault(NodeSelector::Leader, NodeFault::Kill),
     },
     Exercise {
         name: "frozen-leader",
         what: "the leader's process was paused, with its sockets open",
         remedy: Remedy::Node,
         lesson: "kvctl node resume N: a process can be alive without doing any work",
-        wish: |_| node_fault(NodeSelector::Leader, NodeFault::Pause),
+        spec: |_| node_fault(NodeSelector::Leader, NodeFault::Pause),
     },
     Exercise {
         name: "lost-majority",
@@ -69,7 +70,7 @@ pub const EXERCISES: &[Exercise] = &[
         remedy: Remedy::Node,
         lesson: "kvctl node start N, until a majority runs: as long as the disks are intact, this \
                  is an outage without data loss. kvctl cluster recover would have lost writes",
-        wish: |_| node_fault(NodeSelector::Majority, NodeFault::Kill),
+        spec: |_| node_fault(NodeSelector::Majority, NodeFault::Kill),
     },
     Exercise {
         name: "rotten-log",
@@ -77,21 +78,21 @@ pub const EXERCISES: &[Exercise] = &[
         remedy: Remedy::Node,
         lesson: "kvctl node start N: the node fetches the lost data from its peers before it \
                  rejoins",
-        wish: |follower| node_fault(follower, NodeFault::Corrupt { segment: None }),
+        spec: |follower| node_fault(follower, NodeFault::Corrupt(Corruption::default())),
     },
     Exercise {
         name: "cut-off-leader",
         what: "the network cut the leader off",
         remedy: Remedy::Heal,
         lesson: "repair the network (here: kvctl chaos heal); the majority kept working",
-        wish: |_| FaultSpec::Isolate { nodes: vec![NodeSelector::Leader] },
+        spec: |_| FaultSpec::Isolate { nodes: vec![NodeSelector::Leader] },
     },
     Exercise {
         name: "deaf-leader",
         what: "the followers' messages did not reach the leader",
         remedy: Remedy::Heal,
         lesson: "repair the network (here: kvctl chaos heal); a one-way link is useless",
-        wish: |_| FaultSpec::OneWay {
+        spec: |_| FaultSpec::OneWay {
             from: vec![NodeSelector::Followers],
             to: vec![NodeSelector::Leader],
         },
@@ -101,7 +102,7 @@ pub const EXERCISES: &[Exercise] = &[
         what: "messages to and from the leader took a fifth of a second longer",
         remedy: Remedy::Heal,
         lesson: "repair the network (here: kvctl chaos heal); its delay slows every write",
-        wish: |_| {
+        spec: |_| {
             leader_link_fault(Policy { delay: Duration::from_millis(100), ..Policy::default() })
         },
     },
@@ -110,14 +111,14 @@ pub const EXERCISES: &[Exercise] = &[
         what: "every third message to and from the leader was lost",
         remedy: Remedy::Heal,
         lesson: "repair the network (here: kvctl chaos heal)",
-        wish: |_| leader_link_fault(Policy { loss: 0.33, ..Policy::default() }),
+        spec: |_| leader_link_fault(Policy { loss: 0.33, ..Policy::default() }),
     },
     Exercise {
         name: "full-disk",
         what: "the leader's disk was full",
         remedy: Remedy::Heal,
         lesson: "free disk space (here: kvctl chaos heal)",
-        wish: |_| {
+        spec: |_| {
             node_fault(
                 NodeSelector::Leader,
                 NodeFault::Disk(DiskFaultPolicy { full: true, ..DiskFaultPolicy::default() }),
@@ -129,7 +130,7 @@ pub const EXERCISES: &[Exercise] = &[
         what: "every disk took a tenth of a second longer for each operation",
         remedy: Remedy::Heal,
         lesson: "repair the disks (here: kvctl chaos heal)",
-        wish: |_| {
+        spec: |_| {
             node_fault(
                 NodeSelector::All,
                 NodeFault::Disk(DiskFaultPolicy {
@@ -149,7 +150,7 @@ pub fn exercise(name: &str) -> Option<&'static Exercise> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kvraft_chaos::released::Injection;
+    use kvraft_chaos::Injection;
     use kvraft_chaos::{ClusterView, FaultId};
     use kvraft_consensus::FaultModel;
     use kvraft_types::NodeId;
@@ -165,10 +166,10 @@ mod tests {
         };
         for it in EXERCISES {
             assert_eq!(exercise(it.name).map(|found| found.what), Some(it.what));
-            let spec = (it.wish)(NodeSelector::Node(NodeId(4)));
+            let spec = (it.spec)(NodeSelector::Node(NodeId(4)));
             let by = "a drill".to_owned();
-            let injection =
-                Injection { wish: spec, flap: None, duration_millis: None, by, blind: true };
+            let mut injection = Injection::new(spec, by);
+            injection.blind = true;
             let fault = injection.start(FaultId(1), &view, FaultModel::Crash, 0).unwrap();
             let shown = fault.shown();
             assert_eq!(shown.to_string(), "something");

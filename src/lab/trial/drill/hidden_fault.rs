@@ -7,10 +7,9 @@ use tokio::time::{Instant, sleep};
 use super::exercise::Exercise;
 use super::operator_actions::{OperatorAction, action_from_event};
 use crate::check::TrialError;
-use kvraft_chaos::released::NodeSelector;
-use kvraft_chaos::{Fault, FaultId, Injection};
+use kvraft_chaos::{Fault, FaultId, Injection, NodeSelector};
 use kvraft_config::Address;
-use kvraft_control::{ControlError, Event, EventKind, State, SupervisorClient, requests};
+use kvraft_control::{ControlError, Event, EventKind, State, SupervisorClient};
 use kvraft_types::{NodeId, Random};
 
 /// Owner of the drill's faults.
@@ -51,14 +50,11 @@ impl HiddenFault {
             return Err(TrialError::NotNow(why.to_owned()));
         }
         let follower = followers[random.below(followers.len() as u64) as usize];
-        let injection = Injection {
-            wish: (exercise.wish)(NodeSelector::Node(follower)).into(),
-            flap: None,
-            duration_millis: Some(duration.as_millis() as u64),
-            by: FAULT_OWNER.to_owned(),
-            blind: true,
-        };
-        let (supervisor, fault) = match requests::inject(&supervisor, &injection, yes).await {
+        let mut injection =
+            Injection::new((exercise.spec)(NodeSelector::Node(follower)), FAULT_OWNER);
+        injection.duration_millis = Some(duration.as_millis() as u64);
+        injection.blind = true;
+        let (supervisor, fault) = match supervisor.inject(&injection, yes).await {
             Ok(injected) => (supervisor, injected.fault),
             // The fault may have begun, because the supervisor records a fault before it acts.
             Err(ControlError::Broken { .. } | ControlError::Timeout { .. }) => {
@@ -99,10 +95,9 @@ impl HiddenFault {
             Some(supervisor) => supervisor,
             None => SupervisorClient::connect(&self.address).await?,
         };
-        let is_over = requests::faults(&supervisor).await?.iter().all(|it| it.id != self.fault.id);
+        let is_over = supervisor.faults().await?.iter().all(|it| it.id != self.fault.id);
         let is_repaired = is_over && supervisor.status().await?.ready;
-        let events =
-            requests::events(&supervisor, self.last_sequence, 1000, Duration::ZERO).await?;
+        let events = supervisor.events(self.last_sequence, 1000, Duration::ZERO).await?;
         self.supervisor = Some(supervisor);
         for event in &events {
             self.last_sequence = self.last_sequence.max(event.sequence);
@@ -138,8 +133,8 @@ async fn find_unconfirmed_fault(
     supervisor: &SupervisorClient,
     before: u64,
 ) -> Result<Option<Fault>, ControlError> {
-    let active = requests::faults(supervisor).await?;
-    let ended = requests::events(supervisor, before, 1000, Duration::ZERO).await?.into_iter();
+    let active = supervisor.faults().await?;
+    let ended = supervisor.events(before, 1000, Duration::ZERO).await?.into_iter();
     let ended =
         ended.filter(|event| event.kind == EventKind::FaultEnded).filter_map(|event| event.fault);
     Ok(active.into_iter().chain(ended.map(|fault| *fault)).find(|fault| fault.by == FAULT_OWNER))
@@ -152,7 +147,7 @@ async fn fault_start_sequence(
     before: u64,
     id: FaultId,
 ) -> Result<u64, ControlError> {
-    let events = requests::events(supervisor, before, 1000, Duration::ZERO).await?;
+    let events = supervisor.events(before, 1000, Duration::ZERO).await?;
     let is_it = |event: &&Event| {
         event.kind == EventKind::FaultBegan
             && event.fault.as_ref().is_some_and(|fault| fault.id == id)
@@ -163,7 +158,7 @@ async fn fault_start_sequence(
 async fn last_event(supervisor: &SupervisorClient) -> Result<u64, ControlError> {
     let mut last = 0;
     loop {
-        let events = requests::events(supervisor, last, 1000, Duration::ZERO).await?;
+        let events = supervisor.events(last, 1000, Duration::ZERO).await?;
         match events.last() {
             Some(event) => last = event.sequence,
             None => return Ok(last),

@@ -40,7 +40,7 @@ use super::nemesis::heal_all_of;
 use super::scenario_runner::TimedMessage;
 use super::workload::Workload;
 use kvraft_config::Address;
-use kvraft_control::{ControlError, SupervisorClient, requests};
+use kvraft_control::{ControlError, SupervisorClient};
 use kvraft_supervisor::launch::{self, Until};
 use kvraft_types::Random;
 
@@ -190,7 +190,7 @@ impl Drill {
         let begun_nanos = self.clock.elapsed().saturating_sub(begun.elapsed()).as_nanos() as u64;
         let injected_fault = InjectedFault {
             kind: (*name).to_owned(),
-            kinds: fault.wish.kinds(),
+            kinds: fault.spec.kinds(),
             what: score.fault.clone(),
             id: Some(fault.id),
             begun: begun_nanos,
@@ -262,8 +262,7 @@ pub async fn cancel(supervisor: &Address) -> Result<(), ControlError> {
 /// # Errors
 /// [`TrialError::NotNow`] contains the reason if it is not.
 pub async fn check_preconditions(supervisor: &SupervisorClient) -> Result<(), TrialError> {
-    let active: Vec<_> =
-        requests::faults(supervisor).await?.iter().map(|it| format!("`{it}`")).collect();
+    let active: Vec<_> = supervisor.faults().await?.iter().map(|it| format!("`{it}`")).collect();
     if !active.is_empty() {
         let active = active.join(", ");
         let why = format!("faults already active: {active}; end them with `chaos heal`");

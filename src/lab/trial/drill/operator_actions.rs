@@ -61,21 +61,18 @@ mod tests {
 
     fn fault() -> Fault {
         let spec = FaultSpec::Node { nodes: vec![NodeSelector::Leader], fault: NodeFault::Kill };
-        let injection = Injection {
-            wish: spec,
-            flap: None,
-            duration_millis: None,
-            by: "a drill".into(),
-            blind: true,
-        };
+        let mut injection = Injection::new(spec, "a drill");
+        injection.blind = true;
         let all = [1, 2, 3].map(NodeId).into();
         let view = ClusterView { all, leader: Some(NodeId(2)), ..ClusterView::default() };
         injection.start(FaultId(7), &view, FaultModel::Crash, 0).unwrap()
     }
 
     fn event(node: u64, kind: EventKind, cause: Cause) -> Event {
-        let node = Some(NodeId(node)).filter(|node| node.0 > 0);
-        Event { sequence: 1, time_millis: 5, node, kind, cause, detail: String::new(), fault: None }
+        let mut event = Event::new(5, kind);
+        event.node = Some(NodeId(node)).filter(|node| node.0 > 0);
+        event.cause = cause;
+        event
     }
 
     #[test]
@@ -91,8 +88,11 @@ mod tests {
         assert_eq!(of(&event(1, NodeKilled, Cause::Request), Remedy::Node), Some(false));
         assert_eq!(of(&event(2, NodeKilled, Cause::Other), Remedy::Node), None);
         let ended = |id, cause| {
-            let fault = Some(Box::new(Fault { id: FaultId(id), ..fault() }));
-            Event { fault, ..event(0, FaultEnded, cause) }
+            let mut fault = fault();
+            fault.id = FaultId(id);
+            let mut ended = event(0, FaultEnded, cause);
+            ended.fault = Some(Box::new(fault));
+            ended
         };
         assert_eq!(of(&ended(7, Cause::Healed), Remedy::Heal), Some(true));
         assert_eq!(of(&ended(7, Cause::Healed), Remedy::Node), Some(false));

@@ -109,7 +109,7 @@ impl Aim<'_> {
     async fn perform(&mut self, step: Step) {
         let nemesis = self.nemesis;
         match step {
-            Step::Inject(kind, wish) => self.inject(kind, wish).await,
+            Step::Inject(kind, spec) => self.inject(kind, spec).await,
             Step::Await(Moment::SnapshotInstall) | Step::Snapshot(_)
                 if !self.can_force_snapshots => {}
             Step::Await(moment) => {
@@ -158,16 +158,16 @@ impl Aim<'_> {
         Target::new(self.leader, &self.before, &self.nemesis.credentials, REQUEST_TIMEOUT)
     }
 
-    async fn inject(&self, kind: &'static str, mut wish: FaultSpec) {
+    async fn inject(&self, kind: &'static str, mut spec: FaultSpec) {
         if let FaultSpec::Node { nodes, .. }
         | FaultSpec::Isolate { nodes }
-        | FaultSpec::OneWay { from: nodes, .. } = &mut wish
+        | FaultSpec::OneWay { from: nodes, .. } = &mut spec
             && nodes[..] == [NodeSelector::Leader]
         {
             *nodes = vec![NodeSelector::Node(self.leader)];
         }
         let lasts = self.nemesis.pace.timeout(FAULT_LIFETIME);
-        let planned = PlannedFault { kind, wish, after: Duration::ZERO, lasts };
+        let planned = PlannedFault { kind, spec, after: Duration::ZERO, lasts };
         let record = match self.nemesis.inject(&planned).await {
             Ok(fault) => self.nemesis.injected_fault(&planned, &fault),
             Err(error) => self.nemesis.refused(&planned, error),

@@ -21,8 +21,8 @@ pub struct ExtraVoter {
 impl ExtraVoter {
     /// Fails while somebody else changes the members, whose node must not be taken for this one.
     pub fn after(status: &ClusterStatus) -> Result<ExtraVoter, String> {
-        match status.nodes.iter().find(|it| it.standing != MembershipIntent::Member) {
-            Some(other) => Err(format!("node {} is still {}", other.node, other.standing)),
+        match status.nodes.iter().find(|it| it.intent != MembershipIntent::Member) {
+            Some(other) => Err(format!("node {} is still {}", other.node, other.intent)),
             None => Ok(ExtraVoter { last_id_before: used_ids(status).max() }),
         }
     }
@@ -36,7 +36,7 @@ impl ExtraVoter {
         let status = supervisor.status().await?;
         let id = self.id(&status);
         match id.and_then(|id| status.node(id)) {
-            Some(state) if state.standing == MembershipIntent::Member => Ok(state.node),
+            Some(state) if state.intent == MembershipIntent::Member => Ok(state.node),
             _ => supervisor.member_add(id, false, ATTEMPT_TIMEOUT).await,
         }
     }

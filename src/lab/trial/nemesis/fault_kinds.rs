@@ -3,7 +3,7 @@
 //! The [catalog](kvraft_chaos::catalog) says how each one is drawn, and the [plan](super::plan)
 //! when it occurs.
 
-use kvraft_chaos::catalog::{FaultSource, RandomFault};
+use kvraft_chaos::catalog::RandomFault;
 use kvraft_chaos::{FaultKind, FaultSpec};
 use kvraft_supervisor::engine::{Engine, Unsupported};
 use kvraft_types::{NodeId, Random};
@@ -12,7 +12,7 @@ use kvraft_types::{NodeId, Random};
 const SAMPLE_NODES: [NodeId; 4] = [NodeId(1), NodeId(2), NodeId(3), NodeId(4)];
 
 /// True if only a supervisor of the nodes' processes can inject its faults.
-pub fn needs_processes(source: &dyn FaultSource) -> bool {
+pub fn needs_processes(source: &RandomFault) -> bool {
     let sample = source.draw(&mut Random::from_seed(0), &SAMPLE_NODES);
     matches!(sample, FaultSpec::Node { fault, .. } if !fault.effects().is_enforced_by_node())
 }

@@ -34,7 +34,7 @@ use super::leader_monitor::Leadership;
 use kvraft_chaos::catalog::Symptom;
 use kvraft_chaos::{Fault, FaultId, Injection};
 use kvraft_config::Address;
-use kvraft_control::{ControlError, SupervisorClient, requests};
+use kvraft_control::{ControlError, SupervisorClient};
 
 /// Time for which a refused fault is retried. For example, a fault that targets the leader is
 /// refused while there is none.
@@ -186,7 +186,7 @@ impl Shared {
             return;
         }
         let end = Instant::now() + self.pace.timeout(RETRY_TIMEOUT);
-        let shortens_leases = planned.wish.lets_clients_see(Symptom::ShortLeases);
+        let shortens_leases = planned.spec.lets_clients_see(Symptom::ShortLeases);
         let clock_guard = shortens_leases.then(|| self.history_handle.begin_clock_fault());
         let injected_fault = loop {
             match self.inject(planned).await {
@@ -216,7 +216,7 @@ impl Shared {
         let ends = planned.lasts.as_millis() as u64 + fault.since_millis;
         InjectedFault {
             kind: planned.kind.to_owned(),
-            kinds: planned.wish.kinds(),
+            kinds: planned.spec.kinds(),
             what: fault.to_string(),
             id: Some(fault.id),
             begun: trial_nanos(fault.since_millis),
@@ -230,8 +230,8 @@ impl Shared {
         let now = self.history_handle.now();
         InjectedFault {
             kind: planned.kind.to_owned(),
-            kinds: planned.wish.kinds(),
-            what: planned.wish.to_string(),
+            kinds: planned.spec.kinds(),
+            what: planned.spec.to_string(),
             id: None,
             begun: now,
             ended: now,
@@ -243,14 +243,9 @@ impl Shared {
     /// Connects again each time, because the supervisor may have restarted meanwhile.
     async fn inject(&self, planned: &PlannedFault) -> Result<Fault, ControlError> {
         let supervisor = SupervisorClient::connect(&self.supervisor).await?;
-        let injection = Injection {
-            wish: planned.wish.clone(),
-            flap: None,
-            duration_millis: Some(planned.lasts.as_millis() as u64),
-            by: self.by.clone(),
-            blind: false,
-        };
-        Ok(requests::inject(&supervisor, &injection, self.yes).await?.fault)
+        let mut injection = Injection::new(planned.spec.clone(), self.by.clone());
+        injection.duration_millis = Some(planned.lasts.as_millis() as u64);
+        Ok(supervisor.inject(&injection, self.yes).await?.fault)
     }
 }
 
@@ -264,7 +259,7 @@ async fn heal(supervisor: &Address, is_meant: impl Fn(&Fault) -> bool) -> Result
     let supervisor = SupervisorClient::connect(supervisor).await?;
     let mut refused = Vec::new();
     loop {
-        let faults = requests::faults(&supervisor).await?;
+        let faults = supervisor.faults().await?;
         let ids = Vec::from_iter(faults.iter().filter(|it| is_meant(it)).map(|it| it.id));
         if ids.is_empty() {
             return Ok(());

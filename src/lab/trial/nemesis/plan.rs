@@ -11,7 +11,7 @@ use super::admin_faults::{AdminFaultKind, PlannedAdminFault};
 use super::pace::Pace;
 use super::sequences::{KINDS, SEQUENCES, Sequence};
 use kvraft_chaos::FaultSpec;
-use kvraft_chaos::catalog::FaultSource;
+use kvraft_chaos::catalog::RandomFault;
 use kvraft_config::Timings;
 use kvraft_types::{NodeId, Random};
 
@@ -20,7 +20,7 @@ use kvraft_types::{NodeId, Random};
 pub struct PlannedFault {
     /// Name of its source.
     pub kind: &'static str,
-    pub wish: FaultSpec,
+    pub spec: FaultSpec,
     /// Delay after the start of the round.
     pub after: Duration,
     pub lasts: Duration,
@@ -46,9 +46,9 @@ pub(super) struct PlannedSequence {
 #[derive(Clone, Debug)]
 pub struct NemesisPlan {
     random: Random,
-    kinds: Vec<&'static dyn FaultSource>,
+    kinds: Vec<&'static RandomFault>,
     /// Kinds that have not had their turn yet, the next one last.
-    due_kinds: Vec<&'static dyn FaultSource>,
+    due_kinds: Vec<&'static RandomFault>,
     sequences: Vec<&'static Sequence>,
     may_burst: bool,
     admin_kinds: Vec<AdminFaultKind>,
@@ -72,15 +72,11 @@ const MAX_KEPT_REVISIONS: u64 = 100;
 
 impl NemesisPlan {
     /// Plans faults of the kinds in `fault_kinds`, except those that need more nodes.
-    pub fn new(
-        seed: u64,
-        fault_kinds: &[&'static dyn FaultSource],
-        nodes: &[NodeId],
-    ) -> NemesisPlan {
+    pub fn new(seed: u64, fault_kinds: &[&'static RandomFault], nodes: &[NodeId]) -> NemesisPlan {
         let fault_kinds = fault_kinds
             .iter()
             .copied()
-            .filter(|fault_kind| fault_kind.min_nodes() <= nodes.len())
+            .filter(|fault_kind| fault_kind.min_nodes <= nodes.len())
             .collect();
         let random = Random::from_seed(seed ^ u64::from_le_bytes(*b"nemesis!"));
         NemesisPlan {
@@ -98,7 +94,7 @@ impl NemesisPlan {
 
     /// Adds the sequences that the kinds and the number of nodes allow.
     pub(crate) fn with_sequences(self, may_burst: bool) -> NemesisPlan {
-        let is_allowed = |name: &&str| self.kinds.iter().any(|kind| kind.name() == *name);
+        let is_allowed = |name: &&str| self.kinds.iter().any(|kind| kind.name == *name);
         let fits =
             |it: &&Sequence| it.min_nodes <= self.nodes.len() && it.needs.iter().all(is_allowed);
         NemesisPlan { sequences: SEQUENCES.iter().filter(fits).collect(), may_burst, ..self }
@@ -107,7 +103,7 @@ impl NemesisPlan {
     /// Returns the sequences in turn, without end. Their number does not change the rounds.
     pub(super) fn sequences(&self) -> impl Iterator<Item = PlannedSequence> + use<> {
         let mut random = Random::from_seed(self.random.clone().bits());
-        let mut allowed = Vec::from_iter(self.kinds.iter().map(|kind| kind.name()));
+        let mut allowed = Vec::from_iter(self.kinds.iter().map(|kind| kind.name));
         allowed.extend(self.admin_kinds.iter().map(|kind| kind.name()));
         let may_burst = self.may_burst;
         self.sequences.clone().into_iter().cycle().map(move |sequence| PlannedSequence {
@@ -118,13 +114,13 @@ impl NemesisPlan {
         })
     }
 
-    fn next_kind(&mut self) -> &'static dyn FaultSource {
+    fn next_kind(&mut self) -> &'static RandomFault {
         if self.due_kinds.is_empty() {
             self.due_kinds = self.kinds.clone();
             shuffle(&mut self.due_kinds, &mut self.random);
             // The kinds that sequences inject anyway can wait.
             let is_in_sequence = |name| !self.sequences.is_empty() && KINDS.contains(&name);
-            self.due_kinds.sort_by_key(|kind| !is_in_sequence(kind.name()));
+            self.due_kinds.sort_by_key(|kind| !is_in_sequence(kind.name));
         }
         self.due_kinds.pop().expect("a plan without kinds has no rounds")
     }
@@ -172,14 +168,14 @@ impl NemesisPlan {
         let lasts =
             if self.random.chance(LONG_PROBABILITY) { self.pace.long() } else { self.pace.short() };
         let lasts = whole_millis(self.random.duration(lasts));
-        let fault = PlannedFault { kind: fault_kind.name(), wish: spec, after, lasts };
-        if !fault_kind.has_prerequisite() {
+        let fault = PlannedFault { kind: fault_kind.name, spec, after, lasts };
+        if fault_kind.prerequisite.is_none() {
             return vec![fault];
         }
         let lead = whole_millis(self.random.duration(PREREQUISITE_LEAD));
         let prerequisite = fault_kind.draw_prerequisite(&mut self.random);
         let prerequisite =
-            prerequisite.map(|wish| PlannedFault { wish, lasts: lead + lasts, ..fault.clone() });
+            prerequisite.map(|spec| PlannedFault { spec, lasts: lead + lasts, ..fault.clone() });
         prerequisite.into_iter().chain([PlannedFault { after: after + lead, ..fault }]).collect()
     }
 }
@@ -220,7 +216,7 @@ mod tests {
     use kvraft_chaos::catalog::random_faults;
 
     fn plan(seed: u64, nodes: u64) -> NemesisPlan {
-        let fault_kinds: Vec<_> = random_faults().map(|it| it as &dyn FaultSource).collect();
+        let fault_kinds: Vec<_> = random_faults().collect();
         NemesisPlan::new(seed, &fault_kinds, &(1..=nodes).map(NodeId).collect::<Vec<_>>())
     }
 

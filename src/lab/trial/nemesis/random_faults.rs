@@ -15,7 +15,7 @@ use crate::history_handle::HistoryHandle;
 use crate::kubernetes::Compaction;
 use crate::scenario_runner::TimedMessage;
 use crate::wording::counted;
-use kvraft_chaos::catalog::FaultSource;
+use kvraft_chaos::catalog::RandomFault;
 use kvraft_config::Address;
 use kvraft_types::Random;
 
@@ -24,7 +24,7 @@ const OMISSION_PROBABILITY: f64 = 0.3;
 /// Kinds of faults that a nemesis may inject.
 #[derive(Default)]
 pub struct Selection {
-    pub kinds: Vec<&'static dyn FaultSource>,
+    pub kinds: Vec<&'static RandomFault>,
     pub admin_kinds: Vec<AdminFaultKind>,
     /// True to add aimed sequences. These know only the kinds of the catalog.
     pub is_aimed: bool,
@@ -55,17 +55,17 @@ impl Selection {
     /// Leaves out some of the kinds that no sequence uses, so that the others occur more often.
     pub fn leave_out_some(&mut self, random: &mut Random) {
         for kind in std::mem::take(&mut self.kinds) {
-            if sequences::KINDS.contains(&kind.name()) || !random.chance(OMISSION_PROBABILITY) {
+            if sequences::KINDS.contains(&kind.name) || !random.chance(OMISSION_PROBABILITY) {
                 self.kinds.push(kind);
             } else {
-                self.omit(kind.name(), "needs another seed");
+                self.omit(kind.name, "needs another seed");
             }
         }
     }
 
     pub fn names(&self) -> Vec<String> {
         let admin_names = self.admin_kinds.iter().map(|kind| kind.name());
-        self.kinds.iter().map(|kind| kind.name()).chain(admin_names).map(String::from).collect()
+        self.kinds.iter().map(|kind| kind.name).chain(admin_names).map(String::from).collect()
     }
 }
 
@@ -141,7 +141,7 @@ impl Faults for RandomFaults {
     async fn log(&mut self) -> FaultLog {
         let healed = self.nemesis.stop().await;
         let Selection { kinds, admin_kinds, .. } = &self.options.selection;
-        let kinds = kinds.iter().map(|kind| (kind.name(), kind.min_nodes()));
+        let kinds = kinds.iter().map(|kind| (kind.name, kind.min_nodes));
         FaultLog {
             allowed: self.options.selection.names(),
             requested: kinds.chain(admin_kinds.iter().map(|kind| (kind.name(), 1))).collect(),

@@ -453,13 +453,12 @@ mod tests {
                 let view = ClusterView { all, leader: Some(leader), ..ClusterView::default() };
                 let mut names = Vec::new();
                 for step in (sequence.steps)(&voters, &mut random) {
-                    let Inject(name, wish) = step else { continue };
+                    let Inject(name, spec) = step else { continue };
                     assert!(random_faults().any(|it| it.name == name), "{name}");
                     assert!(KINDS.contains(&name), "{name}");
                     names.push(name);
                     let by = String::new();
-                    let injection =
-                        Injection { wish, flap: None, duration_millis: None, by, blind: false };
+                    let injection = Injection::new(spec, by);
                     injection.start(FaultId(1), &view, FaultModel::Crash, 0).unwrap();
                 }
                 assert!(sequence.needs.iter().all(|name| names.contains(name)), "{names:?}");

@@ -30,9 +30,7 @@ use kvraft_chaos::client::ClientInjection;
 use kvraft_chaos::{Fault, FaultId, FaultSpec, Injection};
 use kvraft_checker::history::History;
 use kvraft_config::Address;
-use kvraft_control::{
-    Action, ClusterStatus, ControlError, SupervisorClient, named_clients, requests,
-};
+use kvraft_control::{Action, ClusterStatus, ControlError, SupervisorClient, named_clients};
 use kvraft_net::login::Login;
 use kvraft_scenario::action::StepAction;
 use kvraft_scenario::{ClusterObservation, Scenario, Step, StepScheduler, Timeline};
@@ -290,13 +288,9 @@ impl LiveScenarioRunner {
         let Some(client) = &self.client else { return Ok(()) };
         let millis = self.millis_of(step);
         let millis = spec.natural_millis().map_or(millis, |natural| natural.min(millis));
-        let injection = Injection {
-            wish: spec.clone(),
-            flap: step.flap,
-            duration_millis: Some(millis),
-            by: fault_owner(&self.scenario),
-            blind: false,
-        };
+        let mut injection = Injection::new(spec.clone(), fault_owner(&self.scenario));
+        injection.flap = step.flap;
+        injection.duration_millis = Some(millis);
         let (fault, unheard) = match self.find_unconfirmed_fault(client).await? {
             Some(fault) => {
                 self.is_unsure = false;
@@ -305,7 +299,7 @@ impl LiveScenarioRunner {
             None => {
                 // Until the response arrives, it is unknown whether the fault has begun.
                 self.is_unsure = true;
-                let injected = requests::inject(client, &injection, self.yes).await;
+                let injected = client.inject(&injection, self.yes).await;
                 self.is_unsure = !matches!(&injected, Ok(_) | Err(ControlError::Refused(_)));
                 let injected = injected?;
                 (injected.fault, injected.unheard)
@@ -404,7 +398,7 @@ impl LiveScenarioRunner {
                     .iter()
                     .any(|injected_fault| injected_fault.id == Some(fault.id))
         };
-        Ok(requests::faults(client).await?.into_iter().find(is_new))
+        Ok(client.faults().await?.into_iter().find(is_new))
     }
 
     fn begin_admin_action(&mut self, admin_action: ResolvedAdminAction, text: &str) {

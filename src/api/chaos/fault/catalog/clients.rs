@@ -5,8 +5,8 @@ use std::sync::LazyLock;
 use super::syntax::Body::{Clients, Group};
 use super::syntax::{Argument, FaultCommand, ParsedFault, Values};
 use crate::client::{
-    self, CallSelector, ClientFaultKind, ClientFaultSpec, ClientInjection, Description, Filter,
-    Parameter, check_client_name, validate,
+    self, ClientFaultKind, ClientFaultSpec, ClientInjection, Description, Filter, Parameter,
+    check_client_name, validate,
 };
 use crate::{FaultSpec, NodeSelector};
 use kvraft_text::diagnostic::Diagnostic;
@@ -117,11 +117,9 @@ fn fault(description: &Description, values: &mut Values<'_>) -> Result<ParsedFau
     values.selectors.clients.push((spec.client.clone(), client.span()));
     for (name, word) in values.texts.clone() {
         match name {
-            "--nodes" => spec.set_nodes(&values.nodes(name)?),
+            "--nodes" => spec.nodes = values.nodes(name)?,
             "--direction" => spec.direction = word.parse(str::parse)?,
-            "--method" => {
-                spec.method = Some(word.parse(str::parse::<CallSelector>)?.name().to_owned())
-            }
+            "--method" => spec.method = Some(word.parse(str::parse)?),
             "--key" => spec.key = Some(word.text.to_owned()),
             "--prefix" => spec.prefix = Some(word.text.to_owned()),
             "--skip" => spec.skip = values.number(name)?,
@@ -176,7 +174,7 @@ pub fn partition(values: &mut Values<'_>) -> Result<ParsedFault, Diagnostic> {
     }
     let cut = |(name, group): (String, usize)| {
         let mut spec = ClientFaultSpec::new(name, ClientFaultKind::Cut);
-        spec.set_except(&groups[group]);
+        spec.except = groups[group].clone();
         spec
     };
     let clients = clients.into_iter().map(cut).collect();

@@ -59,6 +59,7 @@ pub(super) static DESCRIPTION: FaultDescription = FaultDescription {
     ],
 };
 
+/// Damage that is done to a file of a node's log while the node is down.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Corruption {
@@ -70,6 +71,7 @@ pub struct Corruption {
     pub damage: Damage,
 }
 
+/// File that a [`Corruption`] damages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize, Display, VariantArray)]
 #[serde(rename_all = "lowercase")]
 #[strum(serialize_all = "lowercase")]
@@ -80,6 +82,7 @@ pub enum LogFile {
     Marker,
 }
 
+/// Way in which a [`Corruption`] damages its file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize, Display, VariantArray)]
 #[serde(rename_all = "lowercase")]
 #[strum(serialize_all = "lowercase")]

@@ -30,6 +30,7 @@ pub(super) static DESCRIPTION: FaultDescription = FaultDescription {
     random: &[RandomFault::new("crash-loop", 1, draw)],
 };
 
+/// Kills the process again and again, and starts it each time.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CrashLoop {

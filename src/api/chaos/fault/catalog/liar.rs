@@ -63,6 +63,7 @@ pub(super) static DESCRIPTION: FaultDescription = FaultDescription {
     random: &[],
 };
 
+/// Makes a node lie to its peers or to its clients.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Liar {

@@ -30,6 +30,7 @@ pub(super) static DESCRIPTION: FaultDescription = FaultDescription {
     random: &[RandomFault::new("memory", 1, draw)],
 };
 
+/// Limits the memory for a node's data. A node that needs more ends.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Memory {

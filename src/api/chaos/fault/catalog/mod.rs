@@ -45,7 +45,7 @@ pub use description::{Engines, FaultDescription, Layer, Symptom};
 pub use lasting::LastingChange;
 pub use liar::{Liar, random_liar};
 pub use memory::Memory;
-pub use random::{FaultSource, RandomFault};
+pub use random::RandomFault;
 pub use slow_cpu::SlowCpu;
 pub use syntax::{Argument, Body, Build, FaultCommand, ParsedFault, Values};
 
@@ -114,9 +114,13 @@ pub enum FaultKind {
 /// Fault of a node itself, not of its links.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
+#[non_exhaustive]
 pub enum NodeFault {
+    /// Suspends the process (SIGSTOP). Its sockets stay open.
     Pause,
+    /// Kills the process (SIGKILL), which stays down.
     Kill,
+    /// Terminates the process (SIGTERM), which stays down.
     Terminate,
     CrashLoop(CrashLoop),
     SlowCpu(SlowCpu),

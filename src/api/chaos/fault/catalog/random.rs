@@ -3,8 +3,6 @@
 //! A random fault targets roles: the supervisor looks up the leader when the fault begins. The same
 //! seed therefore targets the same role in every run.
 
-use std::fmt::Debug;
-
 use super::{LastingChange, NodeFault};
 use crate::{FaultSpec, NodeSelector};
 use kvraft_types::{NodeId, Random};
@@ -12,26 +10,12 @@ use kvraft_types::{NodeId, Random};
 /// Function that draws a fault for a cluster with these nodes.
 pub type Draw = fn(&mut Random, &[NodeId]) -> FaultSpec;
 
-/// Source of random faults of one sort. The released library lets users define their own.
-pub trait FaultSource: Debug + Sync {
-    /// Returns the name in `--faults`, which is usually that of the command.
-    fn name(&self) -> &'static str;
-
-    /// Returns the minimum number of nodes for which the fault makes sense.
-    fn min_nodes(&self) -> usize;
-
-    fn draw(&self, random: &mut Random, nodes: &[NodeId]) -> FaultSpec;
-
-    fn has_prerequisite(&self) -> bool;
-
-    /// Draws another fault, which must be active before this one begins and as long as it lasts.
-    fn draw_prerequisite(&self, random: &mut Random) -> Option<FaultSpec>;
-}
-
 /// A form in which `kvctl verify` injects a fault.
 #[derive(Debug)]
 pub struct RandomFault {
+    /// Name in `--faults`, which is usually that of the command.
     pub name: &'static str,
+    /// Minimum number of nodes for which the fault makes sense.
     pub min_nodes: usize,
     pub draw: Draw,
     pub prerequisite: Option<fn(&mut Random) -> FaultSpec>,
@@ -52,26 +36,13 @@ impl RandomFault {
             lasting_change: None,
         }
     }
-}
 
-impl FaultSource for RandomFault {
-    fn name(&self) -> &'static str {
-        self.name
-    }
-
-    fn min_nodes(&self) -> usize {
-        self.min_nodes
-    }
-
-    fn draw(&self, random: &mut Random, nodes: &[NodeId]) -> FaultSpec {
+    pub fn draw(&self, random: &mut Random, nodes: &[NodeId]) -> FaultSpec {
         (self.draw)(random, nodes)
     }
 
-    fn has_prerequisite(&self) -> bool {
-        self.prerequisite.is_some()
-    }
-
-    fn draw_prerequisite(&self, random: &mut Random) -> Option<FaultSpec> {
+    /// Draws another fault, which must be active before this one begins and as long as it lasts.
+    pub fn draw_prerequisite(&self, random: &mut Random) -> Option<FaultSpec> {
         self.prerequisite.map(|draw| draw(random))
     }
 }

@@ -30,6 +30,7 @@ pub(super) static DESCRIPTION: FaultDescription = FaultDescription {
     random: &[RandomFault::new("slow-cpu", 1, draw)],
 };
 
+/// Limits the process to a share of a CPU's time. It is suspended for the rest.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SlowCpu {

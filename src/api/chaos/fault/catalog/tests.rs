@@ -29,18 +29,35 @@ fn every_random_fault_can_be_injected_and_survives_its_json() {
             let mut random = Random::from_seed(count);
             for _ in 0..100 {
                 let prerequisite = source.draw_prerequisite(&mut random);
-                for wish in prerequisite.into_iter().chain([source.draw(&mut random, &nodes)]) {
-                    let json = serde_json::to_value(&wish).unwrap();
-                    assert_eq!(FaultSpec::deserialize(&json).unwrap(), wish);
+                for spec in prerequisite.into_iter().chain([source.draw(&mut random, &nodes)]) {
+                    let json = serde_json::to_value(&spec).unwrap();
+                    assert_eq!(FaultSpec::deserialize(&json).unwrap(), spec);
                     let by = String::new();
                     let injection =
-                        Injection { wish, flap: None, duration_millis: None, by, blind: false };
+                        Injection { spec, flap: None, duration_millis: None, by, blind: false };
                     let started = injection.start(FaultId(1), &view, FaultModel::Crash, 0);
                     assert!(started.is_ok(), "{json} on {count} nodes: {started:?}");
                 }
             }
         }
     }
+}
+
+#[test]
+fn the_faults_of_nodes_keep_their_json() {
+    for json in [
+        r#""pause""#,
+        r#""kill""#,
+        r#""terminate""#,
+        r#"{"crash-loop":{"every_millis":500}}"#,
+        r#"{"slow-cpu":{"share":0.25}}"#,
+        r#"{"memory":{"bytes":4096}}"#,
+        r#"{"corrupt":{"segment":null}}"#,
+    ] {
+        let fault: NodeFault = serde_json::from_str(json).unwrap();
+        assert_eq!(serde_json::to_string(&fault).unwrap(), json);
+    }
+    assert!(serde_json::from_str::<NodeFault>(r#"{"memory":{"bytes":1,"swap":1}}"#).is_err());
 }
 
 #[test]

@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use super::spec::{ClientFaultSpec, validate};
 use crate::fault::check_options;
-use crate::released::node_selector::NodeSelector;
 use crate::{
-    ClusterProgress, ClusterView, Fault, FaultId, FaultSpec, Flap, Injection, select_nodes,
+    ClusterProgress, ClusterView, Fault, FaultId, FaultSpec, Flap, Injection, NodeSelector,
+    select_nodes,
 };
 use kvraft_consensus::FaultModel;
 use kvraft_types::NodeId;
@@ -19,7 +19,7 @@ use kvraft_types::NodeId;
 pub struct ClientInjection {
     pub clients: Vec<ClientFaultSpec>,
     /// Groups of nodes, if the clients are part of a partition.
-    pub partition: Vec<Vec<crate::NodeSelector>>,
+    pub partition: Vec<Vec<NodeSelector>>,
     pub flap: Option<Flap>,
     pub duration_millis: Option<u64>,
     pub by: String,
@@ -60,7 +60,7 @@ pub fn start(
     check_options(&by, flap, duration_millis)?;
     let select = |nodes: &[NodeSelector]| match nodes {
         [] => Ok(BTreeSet::new()),
-        nodes => view.select(nodes, model),
+        nodes => select_nodes(view, nodes, model),
     };
     let mut faults = Vec::new();
     for mut spec in clients {
@@ -85,7 +85,7 @@ pub fn start(
             until_millis: duration_millis.map(|millis| now_millis.saturating_add(millis)),
             ended_millis: None,
             by: by.clone(),
-            at_begin: view.standing,
+            at_begin: view.progress,
             fired: 0,
             note: None,
         });
@@ -98,9 +98,9 @@ pub fn start(
         [group] => select_nodes(view, group, model)? != view.all,
         _ => true,
     };
-    let wish = FaultSpec::Partition { groups };
+    let spec = FaultSpec::Partition { groups };
     let partition =
-        splits_nodes.then_some(Injection { wish, flap, duration_millis, by, blind: false });
+        splits_nodes.then_some(Injection { spec, flap, duration_millis, by, blind: false });
     let partition = partition.map(|it| it.start(id, view, model, now_millis)).transpose();
     Ok((partition.map_err(|error| error.to_string())?, faults))
 }

@@ -14,6 +14,7 @@ macro_rules! methods {
         /// Method of a call, without its service. Files and JSON contain its name.
         #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
         #[serde(from = "String", into = "String")]
+        #[non_exhaustive]
         pub enum Method {
             $($(#[$doc])* $name,)*
             /// Method that needs no treatment of its own, or that this program does not know.
@@ -183,8 +184,9 @@ impl From<Method> for String {
     }
 }
 
-/// Calls that a fault selects.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// Calls that a fault selects. Files and JSON contain its name.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "String", into = "String")]
 pub enum CallSelector {
     /// The calls that may change keys.
     Writes,
@@ -199,7 +201,7 @@ impl CallSelector {
         [CallSelector::Writes, CallSelector::Reads, CallSelector::Any];
 
     /// Returns the selector with exactly this name. Parsing accepts what a user may type instead.
-    pub(super) fn named(name: &str) -> CallSelector {
+    fn named(name: &str) -> CallSelector {
         let group = CallSelector::GROUPS.into_iter().find(|group| group.name() == name);
         group.unwrap_or_else(|| CallSelector::Method(Method::named(name)))
     }
@@ -222,6 +224,18 @@ impl CallSelector {
                 method.is_proposal() || Verb::of(method).is_some_and(Verb::is_write)
             }
         }
+    }
+}
+
+impl From<String> for CallSelector {
+    fn from(name: String) -> CallSelector {
+        CallSelector::named(&name)
+    }
+}
+
+impl From<CallSelector> for String {
+    fn from(selector: CallSelector) -> String {
+        selector.name().to_owned()
     }
 }
 

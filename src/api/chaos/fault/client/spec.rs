@@ -10,10 +10,8 @@ use super::description::{Filter, Target};
 use super::kind::{ClientFaultKind, TransientError};
 use super::method::{CallSelector, Method, PROPOSALS};
 use super::verb::Verb;
-use crate::InvalidFault;
+use crate::NodeSelector;
 use crate::link::MAX_DELAY;
-use crate::released::node_selector::NodeSelector;
-use kvraft_types::NodeId;
 
 const MAX_NAME_BYTES: usize = 40;
 const MAX_KEY_BYTES: usize = 1024;
@@ -47,8 +45,8 @@ pub struct ClientFaultSpec {
     /// Nodes to leave out, such as the client's own side of a partition.
     pub except: Vec<NodeSelector>,
     pub direction: Direction,
-    /// A method such as `Put`, or `write`, `read` or `any`.
-    pub method: Option<String>,
+    /// Selects only these calls. The default depends on the kind.
+    pub method: Option<CallSelector>,
     /// Selects only the calls and events that touch this key.
     pub key: Option<String>,
     /// Selects only the calls and events that touch a key with this prefix.
@@ -60,16 +58,6 @@ pub struct ClientFaultSpec {
     pub skip: u64,
     /// Number of times that the fault fires before it ends. `None` for no limit.
     pub count: Option<u64>,
-    /// Place of a `follower` that is yet to be chosen. The released lists cannot hold one.
-    #[serde(skip)]
-    pub(crate) follower: Option<FollowerPlace>,
-}
-
-/// Position in one of the lists of a [`ClientFaultSpec`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum FollowerPlace {
-    Nodes(usize),
-    Except(usize),
 }
 
 impl ClientFaultSpec {
@@ -87,52 +75,18 @@ impl ClientFaultSpec {
             only_deletions: false,
             skip: 0,
             count: describe(kind).target.default_count(),
-            follower: None,
         }
     }
-
-    pub(crate) fn set_nodes(&mut self, nodes: &[crate::NodeSelector]) {
-        self.nodes = without_follower(nodes);
-        self.follower = position_of_follower(nodes).map(FollowerPlace::Nodes);
-    }
-
-    pub(crate) fn set_except(&mut self, nodes: &[crate::NodeSelector]) {
-        self.except = without_follower(nodes);
-        self.follower = position_of_follower(nodes).map(FollowerPlace::Except);
-    }
-
-    pub(crate) fn replace_follower(&mut self, node: NodeId) -> Result<(), InvalidFault> {
-        let chosen = NodeSelector::Node(node);
-        match self.follower.take() {
-            Some(FollowerPlace::Nodes(_)) if self.nodes.contains(&chosen) => {
-                return Err(InvalidFault::FollowerListedTwice(node));
-            }
-            Some(FollowerPlace::Nodes(at)) => self.nodes.insert(at, chosen),
-            Some(FollowerPlace::Except(at)) => self.except.insert(at, chosen),
-            None => {}
-        }
-        Ok(())
-    }
-}
-
-fn without_follower(nodes: &[crate::NodeSelector]) -> Vec<NodeSelector> {
-    nodes.iter().filter_map(|it| NodeSelector::try_from(*it).ok()).collect()
-}
-
-fn position_of_follower(nodes: &[crate::NodeSelector]) -> Option<usize> {
-    nodes.iter().position(|it| *it == crate::NodeSelector::Follower)
 }
 
 /// Returns the calls that a fault selects, or `None` if it acts on no single calls.
-///
-/// The released [`ClientFaultSpec::method`] is text. All other code reads it through this function.
 pub fn selected_calls(spec: &ClientFaultSpec) -> Option<CallSelector> {
     let default = match describe(spec.kind).target {
         Target::Calls if !needs_proposal(spec.kind) => CallSelector::Any,
         Target::Calls | Target::Writes => CallSelector::Writes,
         _ => return None,
     };
-    Some(spec.method.as_deref().map_or(default, CallSelector::named))
+    Some(spec.method.clone().unwrap_or(default))
 }
 
 /// Returns true if only a call that goes through the log can have this fault.
@@ -167,7 +121,7 @@ impl fmt::Display for ClientFaultSpec {
         let options = [
             ("nodes", (!nodes.is_empty()).then(|| nodes.join(","))),
             ("direction", (self.direction != Direction::Both).then(|| self.direction.to_string())),
-            ("method", self.method.clone()),
+            ("method", self.method.as_ref().map(|it| it.name().to_owned())),
             ("key", self.key.as_ref().map(|it| it.escape_debug().to_string())),
             ("prefix", self.prefix.as_ref().map(|it| it.escape_debug().to_string())),
             ("skip", (self.skip > 0).then(|| self.skip.to_string())),
@@ -179,12 +133,14 @@ impl fmt::Display for ClientFaultSpec {
 }
 
 /// Accepts a name that cannot be mistaken for a node, a role or a link in a partition. The
-/// exception is `follower`, which releases accept as a name.
+/// exception is `follower`, which stored clusters and scenarios may have as a name.
 pub fn check_client_name(name: &str) -> Result<String, String> {
     let is_valid = name.len() <= MAX_NAME_BYTES
         && name.starts_with(|c: char| c.is_ascii_alphabetic())
         && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
-    match name.split('-').all(|part| part.parse::<NodeSelector>().is_ok()) {
+    let selects_nodes =
+        |part: &str| part.parse::<NodeSelector>().is_ok_and(|it| it != NodeSelector::Follower);
+    match name.split('-').all(selects_nodes) {
         true => Err(format!("`{name}` selects nodes, so it cannot be the name of a client")),
         false if is_valid => Ok(name.to_owned()),
         false => Err(format!(
@@ -194,7 +150,7 @@ pub fn check_client_name(name: &str) -> Result<String, String> {
     }
 }
 
-/// Checks the fields, and corrects the spelling of the method.
+/// Checks the fields, and replaces a synonym of a method with its name in etcd's API.
 pub fn validate(spec: &mut ClientFaultSpec) -> Result<(), String> {
     use ClientFaultKind::*;
     let kind = spec.kind;
@@ -213,8 +169,8 @@ pub fn validate(spec: &mut ClientFaultSpec) -> Result<(), String> {
             return Err(format!("`{}` takes no {filter}", kind.name()));
         }
     }
-    let selector = spec.method.as_deref().map(str::parse::<CallSelector>).transpose()?;
-    spec.method = selector.as_ref().map(|selector| selector.name().to_owned());
+    let selector = spec.method.as_ref().map(|it| it.name().parse::<CallSelector>()).transpose()?;
+    spec.method.clone_from(&selector);
     // Unlike etcd, an API server also refuses reads when it has too many requests.
     let may_be_throttled = |selector: &CallSelector| match selector {
         CallSelector::Method(method) => Verb::of(method).is_some(),
@@ -245,4 +201,27 @@ pub fn validate(spec: &mut ClientFaultSpec) -> Result<(), String> {
         Rate { bytes_per_second: 0 } => "the rate must be above zero: use `cut`".to_owned(),
         _ => return Ok(()),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn json_has_the_method_as_its_name() {
+        for name in ["Put", "write", "patch"] {
+            let mut spec =
+                ClientFaultSpec::new("app", ClientFaultKind::LoseRequest { reset: true });
+            spec.method = Some(name.parse().unwrap());
+            let json = serde_json::to_value(&spec).unwrap();
+            assert_eq!(json["method"], name);
+            assert_eq!(serde_json::from_value::<ClientFaultSpec>(json).unwrap(), spec);
+        }
+    }
+
+    #[test]
+    fn follower_is_the_only_role_that_can_name_a_client() {
+        assert!(check_client_name("follower").is_ok() && check_client_name("follower-1").is_ok());
+        assert!(check_client_name("followers").is_err() && check_client_name("leader-1").is_err());
+    }
 }

@@ -19,7 +19,7 @@ use crate::drill::hidden_fault::FAULT_OWNER;
 use kvraft_chaos::{FaultSpec, Injection, NodeFault, NodeSelector};
 use kvraft_config::etcd::{data_directory, has_log};
 use kvraft_config::ignore_not_found;
-use kvraft_control::{Action, SupervisorClient, requests};
+use kvraft_control::{Action, SupervisorClient};
 use kvraft_supervisor::launch::with_leader;
 use kvraft_types::{NodeId, Random};
 
@@ -51,15 +51,13 @@ impl LostDisks {
         let hidden = members.directory.path().join(".lost-disks");
         ignore_not_found(fs::remove_dir_all(&hidden)).map_err(cannot_move)?;
         fs::create_dir(&hidden).map_err(cannot_move)?;
-        let injection = Injection {
-            wish: FaultSpec::Node { nodes: vec![victims], fault: NodeFault::Kill },
-            flap: None,
-            duration_millis: Some(duration.as_millis() as u64),
-            by: FAULT_OWNER.to_owned(),
-            blind: true,
-        };
-        let injected =
-            with_leader(&supervisor, || requests::inject(&supervisor, &injection, true)).await?;
+        let mut injection = Injection::new(
+            FaultSpec::Node { nodes: vec![victims], fault: NodeFault::Kill },
+            FAULT_OWNER.to_owned(),
+        );
+        injection.duration_millis = Some(duration.as_millis() as u64);
+        injection.blind = true;
+        let injected = with_leader(&supervisor, || supervisor.inject(&injection, true)).await?;
         let nodes = injected.fault.nodes;
         for node in &nodes {
             let data = data_directory(members.directory.node(*node).path());

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 /// Meaning of a run for the verdict.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum Assessment {
     NoFailure,
     /// The command has stopped at an injected error, as the options allow.
     Allowed,
