@@ -116,3 +116,18 @@ fn describe_alert(alert: AlertDescription) -> String {
     };
     format!("the other side refused our certificate: {why}")
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_explained_error_keeps_its_kind() {
+        let alert = |alert| io_error(io::Error::other(Error::AlertReceived(alert)));
+        let refused = alert(AlertDescription::CertificateRequired);
+        assert_eq!(refused.to_string(), "the server requires a client certificate");
+        assert!(is_certificate_error(&refused));
+        assert!(!is_certificate_error(&alert(AlertDescription::InternalError)));
+        assert!(!is_certificate_error(&io::Error::other("certificate")));
+    }
+}

@@ -276,10 +276,15 @@ fn with_group(kind: RecordKind, term: u64, index: u64, payload: &[u8]) -> LogErr
     log.append(&entries(1, (2..=4).map(|i| command(i, 2, "x")).collect()));
     settle(&mut log, Instant::from_millis(1)).unwrap();
     drop(log);
+    let summary = Summary {
+        last_index: LogIndex(4),
+        last_term: Term(2),
+        hard_state: crc32c::crc32c(&opened(&disk).1.hard_state),
+        ..Summary::default()
+    };
     let (name, _, end) = &segments(&disk)[0];
     let mut buffer = BytesMut::new();
-    let mut group =
-        GroupEncoder::begin(&mut buffer, Salt::new(IDENTITY, 1), *end, Summary::default());
+    let mut group = GroupEncoder::begin(&mut buffer, Salt::new(IDENTITY, 1), *end, summary);
     group.record(kind, Term(term), LogIndex(index), payload);
     group.finish();
     assert!(disk.overwrite(name, *end, &buffer));
