@@ -171,11 +171,9 @@ async fn run(global: &Global, command: Bench) -> CommandResult {
 
 async fn measure(global: &Global, command: &Bench) -> CommandResult {
     let max_in_flight = usize::from(command.clients.div_ceil(command.connections)).max(1);
-    let options = Options {
-        timeout: command.reach.timeout,
-        max_in_flight: max_in_flight.max(32),
-        ..Options::default()
-    };
+    let options = Options::default()
+        .with_timeout(command.reach.timeout)
+        .with_max_in_flight(max_in_flight.max(32));
     let cluster = connection::connect_with(global, None, options.clone()).await?;
     let mut measured = describe_cluster(global, &cluster).await;
     let mut clients = vec![cluster.client.clone()];

@@ -14,8 +14,11 @@ const PACE: Duration = Duration::from_millis(100);
 /// The same in a Byzantine cluster, whose signatures would otherwise leave Prometheus no CPU time.
 const BYZANTINE_PACE: Duration = Duration::from_secs(1);
 
-const OPTIONS: Options =
-    Options { timeout: Duration::from_secs(3), attempt_timeout: Duration::from_secs(2) };
+fn options() -> Options {
+    Options::default()
+        .with_timeout(Duration::from_secs(3))
+        .with_attempt_timeout(Duration::from_secs(2))
+}
 
 /// Time that a summary covers. The tiles' rates cover about as much.
 const WINDOW: Duration = Duration::from_secs(4);
@@ -69,7 +72,7 @@ impl Clients {
 }
 
 async fn keep_putting(endpoints: Vec<String>, pace: Duration, puts: Weak<Mutex<Vec<Put>>>) {
-    let client = Client::new(endpoints, OPTIONS).unwrap();
+    let client = Client::new(endpoints, options()).unwrap();
     let mut pace = tokio::time::interval(pace);
     pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {

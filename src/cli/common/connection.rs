@@ -63,11 +63,9 @@ pub async fn connect<'a>(
     reach: &ConnectOptions,
     node: Option<NodeId>,
 ) -> Result<ClusterConnection<'a>, Failure> {
-    let options = Options {
-        timeout: reach.timeout,
-        connect_timeout: reach.timeout.min(Options::default().connect_timeout),
-        ..Options::default()
-    };
+    let options = Options::default()
+        .with_timeout(reach.timeout)
+        .with_connect_timeout(reach.timeout.min(Options::default().connect_timeout));
     connect_with(global, node, options).await
 }
 

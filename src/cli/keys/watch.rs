@@ -73,14 +73,14 @@ async fn run(global: &Global, command: Watch) -> CommandResult {
     let mut interrupt = Interrupt::new()?;
     let etcd = etcd_connection::client(global, &command.reach)?;
     let (key, range_end) = keys.to_etcd();
-    let mut watcher = etcd.watch(WatchOptions {
-        key,
-        range_end,
-        start: command.rev.map(Revision),
-        prev_kv: command.prev_kv,
-        progress: command.progress,
-        filters: Vec::new(),
-    });
+    let mut watcher = etcd.watch(
+        WatchOptions::default()
+            .with_key(key)
+            .with_range_end(range_end)
+            .with_start(command.rev.map(Revision))
+            .with_prev_kv(command.prev_kv)
+            .with_progress(command.progress),
+    );
     let mut interrupted = false;
     loop {
         let response = tokio::select! {

@@ -206,11 +206,9 @@ fn count(records: u64) -> String {
 }
 
 async fn run(global: &Global, command: Import) -> CommandResult {
-    let options = Options {
-        timeout: command.timeout,
-        max_in_flight: command.in_flight.into(),
-        ..Options::default()
-    };
+    let options = Options::default()
+        .with_timeout(command.timeout)
+        .with_max_in_flight(command.in_flight.into());
     // Open the file first: a misspelled name should not wait for the cluster.
     let (file, total) = open(&command.file).await.map_err(|error| command.cannot_read(&error))?;
     let cluster = connection::connect_with(global, None, options).await?;

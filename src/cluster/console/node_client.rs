@@ -56,7 +56,7 @@ pub async fn connect(
                 }
                 login => login,
             };
-            let options = Options { timeout, ..Options::default() };
+            let options = Options::default().with_timeout(timeout);
             let access = Access { cluster: Some(config.id), tls, login, nodes_may_lie: false };
             let client = access.connect(&[place], options).await;
             let client = client.map_err(|error| unreachable(connect_problem(&error)))?;
@@ -66,7 +66,7 @@ pub async fn connect(
             Ok(client.into())
         }
         ClientPort::Grpc(address) => {
-            let options = kvraft_etcd_client::Options { timeout, ..Default::default() };
+            let options = kvraft_etcd_client::Options::default().with_timeout(timeout);
             let access = Access { login, ..Access::default() };
             let client = access.etcd_client([address.to_string()], options);
             Ok(client.map_err(unreachable)?.into())

@@ -33,7 +33,7 @@ impl Member {
     }
 
     async fn write(&self, timeout: Duration) -> Result<(), ProbeError> {
-        let options = Options { timeout, attempt_timeout: timeout };
+        let options = Options::default().with_timeout(timeout).with_attempt_timeout(timeout);
         let client = Client::new([self.client.to_string()], options).map_err(ProbeError::Failed)?;
         let put = pb::PutRequest { key: PROBE_KEY.into(), ..Default::default() };
         let put = pb::RequestOp { request: Some(pb::request_op::Request::RequestPut(put)) };

@@ -26,7 +26,7 @@ pub type SharedCondition = Rc<RefCell<Option<Condition>>>;
 
 /// Starts to poll the etcd at `address`.
 pub fn start(address: SocketAddr) -> Result<SharedCondition> {
-    let options = Options { timeout: TIMEOUT, attempt_timeout: TIMEOUT };
+    let options = Options::default().with_timeout(TIMEOUT).with_attempt_timeout(TIMEOUT);
     let client = Client::new([address.to_string()], options).map_err(|why| anyhow!(why))?;
     let shared = SharedCondition::default();
     let mut poller = Poller { address, client, condition: Condition::default(), hashed: None };

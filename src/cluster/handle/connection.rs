@@ -123,6 +123,6 @@ async fn restrict_to_node(
         });
         return Err(HandleError::NotAnEndpoint { node, silent: silent.collect() });
     };
-    let options = Options { timeout, ..Options::default() };
+    let options = Options::default().with_timeout(timeout);
     Ok(access.connect(&[place], options).await?)
 }

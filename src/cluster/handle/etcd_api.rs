@@ -26,7 +26,7 @@ pub fn client(
         let id = nodes.first().map(|node| node.cluster);
         (cluster_endpoints(cluster, &nodes)?, id, Some(directory))
     };
-    let options = Options { timeout, ..Options::default() };
+    let options = Options::default().with_timeout(timeout);
     let tls = cluster.credentials(directory.as_ref())?;
     let client = Client::with_tls(endpoints, options, tls.as_ref());
     let client = client.map_err(HandleError::InvalidEndpoints)?;
@@ -45,7 +45,7 @@ pub async fn maintenance_client(
     let Some(addresses) = addresses_beside_sockets(cluster).await else {
         return client(cluster, timeout);
     };
-    let options = Options { timeout, ..Options::default() };
+    let options = Options::default().with_timeout(timeout);
     let client = Client::with_tls(addresses, options, cluster.credentials(None)?.as_ref());
     Ok((client.map_err(HandleError::InvalidEndpoints)?.with_login(cluster.login()?), None))
 }

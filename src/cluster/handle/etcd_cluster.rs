@@ -54,7 +54,7 @@ impl EtcdCluster {
 }
 
 pub fn with_timeout(client: &Client, timeout: Duration) -> Client {
-    client.with_options(Options { timeout, ..Options::default() })
+    client.with_options(Options::default().with_timeout(timeout))
 }
 
 pub fn member(survey: &Survey, node: NodeId) -> Result<&SurveyedMember, HandleError> {

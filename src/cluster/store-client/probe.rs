@@ -29,7 +29,7 @@ pub async fn connect<T, E>(
     let probe = async {
         let host = |it: &Endpoint| matches!(it, Endpoint::Host { .. }).then(|| it.to_string());
         let hosts: Vec<_> = endpoints.iter().map(host).collect::<Option<_>>()?;
-        let options = Options { timeout, ..Options::default() };
+        let options = Options::default().with_timeout(timeout);
         let client = Client::with_tls(hosts, options, tls).ok()?;
         sleep(PROBE_DELAY).await;
         is_etcd(&client).await.then_some(Connected::Etcd(client))

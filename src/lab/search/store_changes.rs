@@ -44,8 +44,8 @@ pub async fn collect(
     link: Rc<ProgramLink>,
     record: Rc<RefCell<RunRecord>>,
 ) {
-    let all = WatchOptions { key: "\0".into(), range_end: "\0".into(), ..WatchOptions::default() };
-    let watch = |start| store.watch(WatchOptions { start: Some(start), ..all.clone() });
+    let all = WatchOptions::default().with_key("\0".into()).with_range_end("\0".into());
+    let watch = |start| store.watch(all.clone().with_start(Some(start)));
     let mut watcher = watch(first);
     let mut denials = 0;
     let omission = loop {

@@ -68,7 +68,7 @@ impl Connector {
 
     /// Returns a client for the final checks, whose requests are not part of the history.
     pub(crate) fn unrecorded_client(&self, nodes: &[NodeEndpoints]) -> Option<Client> {
-        let options = Options { timeout: FINAL_TIMEOUT, ..Options::default() };
+        let options = Options::default().with_timeout(FINAL_TIMEOUT);
         Some(tapped(&self.etcd_client(nodes, options).ok()?, None))
     }
 
@@ -93,12 +93,17 @@ impl Connector {
         timeout: Duration,
         connect_timeout: Duration,
     ) -> Option<NodeClients> {
-        let etcd = self.etcd_client([node], Options { timeout, attempt_timeout: timeout / 3 }).ok();
+        let etcd = self
+            .etcd_client(
+                [node],
+                Options::default().with_timeout(timeout).with_attempt_timeout(timeout / 3),
+            )
+            .ok();
         let native = match self.engine.has_native_api() {
             true => Some(connect(&node.client, &self.credentials, timeout, connect_timeout).await?),
             false => {
                 // Every write to a paused member would have an unknown outcome.
-                let options = Options { timeout: connect_timeout, ..Options::default() };
+                let options = Options::default().with_timeout(connect_timeout);
                 etcd.as_ref()?.with_options(options).status().await.ok()?;
                 None
             }

@@ -150,13 +150,12 @@ pub(super) async fn connect(
     timeout: Duration,
     connect_timeout: Duration,
 ) -> Option<kvraft_client::Client> {
-    let options = kvraft_client::Options {
-        timeout,
+    let options = kvraft_client::Options::default()
+        .with_timeout(timeout)
         // Leaves time for a second attempt, so that a lost message does not fail the request.
-        attempt_timeout: timeout / 3,
-        connect_timeout,
-        max_in_flight: 1,
-    };
+        .with_attempt_timeout(timeout / 3)
+        .with_connect_timeout(connect_timeout)
+        .with_max_in_flight(1);
     let witnesses = &credentials.witnesses;
     let addresses = if witnesses.is_empty() { std::slice::from_ref(address) } else { witnesses };
     let places: Vec<_> = addresses.iter().map(|it| credentials.place_of(it)).collect();

@@ -242,7 +242,10 @@ fn start_kubernetes(
     }
     let timeout = workload.timeout() / 2;
     let member = |it: &NodeEndpoints| {
-        let client = connector.etcd_client([it], Options { timeout, attempt_timeout: timeout });
+        let client = connector.etcd_client(
+            [it],
+            Options::default().with_timeout(timeout).with_attempt_timeout(timeout),
+        );
         Some(Member::new(it.node, client.ok()?))
     };
     let members: Vec<_> = nodes.iter().filter_map(member).collect();

@@ -40,7 +40,7 @@ impl Target {
     ) -> Result<Target, String> {
         let address = status.node(node).and_then(|state| state.grpc);
         let address = address.ok_or_else(|| format!("node {node} does not serve etcd's API"))?;
-        let options = Options { timeout, attempt_timeout: timeout };
+        let options = Options::default().with_timeout(timeout).with_attempt_timeout(timeout);
         Ok(Target { node, client: credentials.etcd_client([address.to_string()], options)? })
     }
 

@@ -19,8 +19,11 @@ fn pending_requests_fire_an_alert() {
     let prometheus = Prometheus::attach(&cluster);
     let endpoints = [cluster.address(1, "client").parse().unwrap()];
     let timeout = Duration::from_secs(60);
-    let options =
-        Options { timeout, attempt_timeout: timeout, connect_timeout: timeout, max_in_flight: 200 };
+    let options = Options::default()
+        .with_timeout(timeout)
+        .with_attempt_timeout(timeout)
+        .with_connect_timeout(timeout)
+        .with_max_in_flight(200);
     let prometheus = block_on(async {
         let mut clients = Vec::new();
         for _ in 0..7 {

@@ -39,7 +39,7 @@ async fn an_async_cluster_survives_a_panicking_call_and_cleans_up_when_dropped()
 #[test]
 fn connecting_distinguishes_invalid_endpoints_from_silent_ones() {
     let cluster = Cluster::start(1).unwrap();
-    let options = Options { timeout: Duration::from_millis(200), ..Options::default() };
+    let options = Options::default().with_timeout(Duration::from_millis(200));
     let connect = |urls: &[String]| cluster.block_on(Client::connect(urls, options.clone()));
     assert!(matches!(connect(&[]), Err(ConnectError::InvalidEndpoints(_))));
     cluster.pause(cluster.nodes()[0]).unwrap();

@@ -72,7 +72,7 @@ pub async fn try_all(endpoints: &[String]) -> Served {
 }
 
 async fn try_node(endpoint: &str) -> bool {
-    let options = Options { timeout: TIMEOUT, attempt_timeout: TIMEOUT };
+    let options = Options::default().with_timeout(TIMEOUT).with_attempt_timeout(TIMEOUT);
     let client = Client::new([endpoint], options).unwrap();
     let put = pb::PutRequest { key: "witness".into(), value: "v".into(), ..Default::default() };
     let get = pb::RangeRequest { key: "witness".into(), ..Default::default() };

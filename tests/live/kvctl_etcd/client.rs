@@ -13,10 +13,9 @@ use crate::support::etcd_client::put;
 use crate::support::{TestCluster, block_on};
 
 fn client(endpoints: &[&str], timeout: u64) -> Client {
-    let options = Options {
-        timeout: Duration::from_millis(timeout),
-        attempt_timeout: Duration::from_millis(300),
-    };
+    let options = Options::default()
+        .with_timeout(Duration::from_millis(timeout))
+        .with_attempt_timeout(Duration::from_millis(300));
     Client::new(endpoints, options).unwrap()
 }
 
@@ -37,8 +36,7 @@ fn writes_also_skip_unreachable_endpoints() {
         assert_eq!(client.endpoint(), cluster.endpoint(1));
         assert_eq!(value(&client, "a").await.unwrap(), "1");
         let alone = &client.each()[0];
-        let error = alone
-            .with_options(Options { timeout: Duration::from_millis(50), ..Options::default() });
+        let error = alone.with_options(Options::default().with_timeout(Duration::from_millis(50)));
         let error = error.put(put("a", "2")).await.unwrap_err();
         assert_eq!((error.kind, error.endpoint), (Kind::Unavailable, nowhere.clone()));
         assert!(error.text.contains("refused"), "{}", error.text);

@@ -19,7 +19,11 @@ fn client(endpoints: &[&str]) -> Client {
 
 fn everything(start: Option<Revision>) -> WatchOptions {
     let (key, range_end) = (b"\0"[..].to_vec().into(), b"\0"[..].to_vec().into());
-    WatchOptions { key, range_end, start, prev_kv: true, ..WatchOptions::default() }
+    WatchOptions::default()
+        .with_key(key)
+        .with_range_end(range_end)
+        .with_start(start)
+        .with_prev_kv(true)
 }
 
 /// Returns the next message of the watch, which must arrive in time.
@@ -146,11 +150,8 @@ fn a_compaction_during_a_disconnect_is_reported() {
         };
         let (wanted, compacted) = (Revision(1), Revision(8));
         assert_eq!(error, WatchError::Compacted { wanted, compacted });
-        let mut empty = client(&[&cluster.endpoint(1)]).watch(WatchOptions {
-            key: "b".into(),
-            range_end: "a".into(),
-            ..WatchOptions::default()
-        });
+        let mut empty = client(&[&cluster.endpoint(1)])
+            .watch(WatchOptions::default().with_key("b".into()).with_range_end("a".into()));
         let error = loop {
             match next(&mut empty).await {
                 Ok(WatchResponse::Standing { .. }) => {}

@@ -111,7 +111,7 @@ fn the_batches_of_a_client_that_takes_no_results_are_limited() {
 fn concurrent_calls_get_their_own_results() {
     let cluster = TestCluster::local(1);
     with_deadline(async {
-        let options = Options { timeout: TIMEOUT, ..Options::default() };
+        let options = Options::default().with_timeout(TIMEOUT);
         let client = Client::connect(&[socket(&cluster, 1, "client")], options).await.unwrap();
         // The sizes lie on both sides of the limits of a batch and of a return.
         let value = |n: u8| Bytes::from(vec![n; 1 + 60 * usize::from(n)]);

@@ -152,7 +152,7 @@ fn clients_log_in_again_and_never_fall_back_to_their_certificate() {
             let read = native.get("secret", Consistency::Linearizable).await;
             assert!(read.unwrap_err().to_string().contains(DENIED));
             native.put("app/k", "v").await.unwrap();
-            let key = WatchOptions { key: "app/k".into(), ..Default::default() };
+            let key = WatchOptions::default().with_key("app/k".into());
             let mut watch = etcd.watch(key);
             watch.next().await.unwrap();
             assert!(etcd.user_list().await.unwrap_err().text.contains(DENIED));

@@ -123,7 +123,8 @@ async fn hash_voters(survey: &Survey) -> Result<Vec<Hash>, Error> {
     let voters = statuses.values().filter(|it| !it.is_learner);
     let common = voters.filter_map(|it| Some(it.header?.revision)).min().unwrap_or_default();
     let ask = async |client: &Client| {
-        let options = Options { timeout: HASH_TIMEOUT, attempt_timeout: HASH_TIMEOUT };
+        let options =
+            Options::default().with_timeout(HASH_TIMEOUT).with_attempt_timeout(HASH_TIMEOUT);
         let client = client.with_options(options);
         match client.hash_kv(Revision(unsigned(common))).await {
             // etcd also refuses the revision of the compaction itself, which may be its newest.

@@ -101,7 +101,7 @@ async fn newest_revision(
     }
     let supervised = ClusterHandle::new(selection, cluster.operator.clone());
     let connect_timeout = timeout.min(Options::default().connect_timeout);
-    let options = Options { timeout, connect_timeout, ..Options::default() };
+    let options = Options::default().with_timeout(timeout).with_connect_timeout(connect_timeout);
     let connection = supervised.client(None, options).await?;
     let (answer, _) = connection.client.query(&Query::Revision, Consistency::Linearizable).await?;
     Ok(answer.revision)

@@ -54,7 +54,7 @@ fn places_to_ask(poller: &RemotePoller) -> Vec<PeerEndpoint> {
 
 async fn read(poller: &RemotePoller, places: &[PeerEndpoint]) -> bool {
     let access = &poller.endpoints.options;
-    let options = Options { timeout: TIMEOUT, connect_timeout: TIMEOUT, ..Options::default() };
+    let options = Options::default().with_timeout(TIMEOUT).with_connect_timeout(TIMEOUT);
     let Ok(client) = Client::connect_to(places, options, access.tls.clone()).await else {
         return false;
     };

@@ -18,7 +18,7 @@ const CATCH_UP_TIME: Duration = Duration::from_secs(2);
 fn watch(client: &Client, prefix: &str) -> Watcher {
     let key = Bytes::from(prefix.to_owned());
     let range_end = prefix_end(&key);
-    client.watch(WatchOptions { key, range_end, prev_kv: true, ..WatchOptions::default() })
+    client.watch(WatchOptions::default().with_key(key).with_range_end(range_end).with_prev_kv(true))
 }
 
 async fn read_until_error(watcher: &mut Watcher) -> WatchError {

@@ -48,8 +48,7 @@ impl Accounts {
         recovery: &Path,
     ) -> Result<Accounts, TrialError> {
         let endpoints = nodes.iter().filter_map(|node| Some(node.grpc?.to_string()));
-        let client =
-            operator.etcd_client(endpoints, Options { timeout: TIMEOUT, ..Options::default() });
+        let client = operator.etcd_client(endpoints, Options::default().with_timeout(TIMEOUT));
         let client = client.map_err(TrialError::NotNow)?;
         let failed = |why| TrialError::NotNow(format!("cannot set up users: {why}"));
         let denied = |error: Error| TrialError::Denied {

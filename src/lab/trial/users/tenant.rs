@@ -42,7 +42,8 @@ type Reply = Result<u64, String>;
 
 impl Tenant {
     fn etcd_client(&self, grpc: Option<SocketAddr>) -> Option<etcd_client::Client> {
-        let options = etcd_client::Options { timeout: TIMEOUT, attempt_timeout: TIMEOUT / 3 };
+        let options =
+            etcd_client::Options::default().with_timeout(TIMEOUT).with_attempt_timeout(TIMEOUT / 3);
         self.credentials.etcd_client([grpc?.to_string()], options).ok()
     }
 
@@ -130,7 +131,8 @@ impl Tenant {
     async fn watch_area(&self, client: &etcd_client::Client, node: u64, area: u8) {
         let key = self.ledger.area(area);
         let range_end = self.ledger.area(area + 1);
-        let mut watcher = client.watch(WatchOptions { key, range_end, ..WatchOptions::default() });
+        let mut watcher =
+            client.watch(WatchOptions::default().with_key(key).with_range_end(range_end));
         let mut was_created = false;
         loop {
             match watcher.next().await {

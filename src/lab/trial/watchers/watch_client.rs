@@ -118,8 +118,10 @@ impl WatchClient {
         let client = self.connector.etcd_client(after.iter().chain(before), Options::default())?;
         let key = Bytes::from(target.name.clone());
         let range_end = if target.is_prefix { prefix_end(&key) } else { Bytes::new() };
-        let options =
-            WatchOptions { key, range_end, start: target.start, ..WatchOptions::default() };
+        let options = WatchOptions::default()
+            .with_key(key)
+            .with_range_end(range_end)
+            .with_start(target.start);
         self.seen.borrow_mut().watches += 1;
         Ok(OpenWatch {
             watcher: unfiltered(client.watch(options)),

@@ -35,7 +35,7 @@ impl Members {
         let running = status.nodes.iter().filter(|node| node.state == State::Running);
         let endpoints = running.filter(|node| voters.contains(&node.node));
         let endpoints = endpoints.filter_map(|node| Some(node.grpc?.to_string()));
-        let options = Options { timeout: CALL_TIMEOUT, ..Options::default() };
+        let options = Options::default().with_timeout(CALL_TIMEOUT);
         let client = self.credentials.etcd_client(endpoints, options);
         client.map_err(|_| TrialError::NotNow("no voter is running".to_owned()))
     }
