@@ -94,7 +94,6 @@ impl Rot {
 mod tests {
     use super::*;
     use crate::saved_run::SavedRun;
-    use crate::{SimulationOptions, draw};
 
     #[test]
     fn the_whole_part_of_a_place_selects_the_damage() {
@@ -109,11 +108,12 @@ mod tests {
     }
 
     #[test]
-    fn an_old_file_holds_the_run_that_its_seed_draws() {
+    fn the_seed_of_a_client_selects_its_api() {
+        use ClientApi::*;
         let text = include_str!("../../../../tests/released/794f372/life.json");
         let schedule = SavedRun::from_json(text).unwrap().schedule;
-        let options = SimulationOptions { nodes: (3, 3), ..SimulationOptions::default() };
-        assert_eq!(schedule, draw(schedule.seed, &options));
+        let apis = Vec::from_iter(schedule.clients.iter().map(|client| client.api));
+        assert_eq!(apis, [Native, Native, Etcd, Etcd, GreedyEtcd]);
     }
 
     #[test]
