@@ -1,6 +1,6 @@
 //! Model of one key: a register with compare-and-swap and append.
 //!
-//! Its states are those of [`values`](super::values).
+//! Its states are those of `values`.
 
 use std::collections::BTreeSet;
 
