@@ -239,8 +239,7 @@ async fn describe_cluster(global: &Global, cluster: &ClusterConnection<'_>) -> M
         transport: servers.transport.map(String::from),
         build: servers.build,
     };
-    if let SupervisorView::Report(report) = global.cluster().supervisor_view().await
-        && let status = report.status
+    if let SupervisorView::Report(status) = global.cluster().supervisor_view().await
         && engine::of_status(&status).supports(Feature::NodeSettings)
     {
         let reports = status.nodes.iter().filter_map(|node| node.report.as_ref());

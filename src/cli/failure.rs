@@ -28,7 +28,7 @@ use std::io;
 use kvraft_advice::{Advice, Command};
 use kvraft_client::ClientError;
 use kvraft_config::{ConfigError, LayoutError};
-use kvraft_control::{ControlError, RefusalKind, Refused, RequestError};
+use kvraft_control::{ControlError, RefusalKind};
 use kvraft_etcd_client::{Code, Kind, Reason, WatchError};
 use kvraft_kv::auth::AuthError;
 use kvraft_net::tls::TlsError;
@@ -224,27 +224,21 @@ impl From<WatchError> for Failure {
 
 impl From<ControlError> for Failure {
     fn from(error: ControlError) -> Failure {
+        if let ControlError::Refused(refusal) = &error
+            && refusal.kind == RefusalKind::NoSuchNode
+        {
+            return Failure::usage(error.to_string());
+        }
         let exit = match &error {
             ControlError::Timeout { .. } | ControlError::Unfinished(_) => Exit::NoQuorum,
             _ => Exit::Failed,
         };
         let cause = match &error {
-            ControlError::Refused(refusal) if refusal.guarded => Cause::Other,
+            ControlError::Refused(refusal) if refusal.can_override() => Cause::Other,
             _ if error.is_silent_supervisor() => Cause::SilentSupervisor,
             _ => Cause::Supervisor,
         };
         Failure::new(exit, error.to_string()).with_relayed_refusal().caused_by(cause)
-    }
-}
-
-impl From<RequestError> for Failure {
-    fn from(error: RequestError) -> Failure {
-        match error {
-            RequestError::Refused(Refused { kind: RefusalKind::NoSuchNode, why }) => {
-                Failure::usage(why)
-            }
-            other => ControlError::from(other).into(),
-        }
     }
 }
 

@@ -7,8 +7,9 @@ use serde::{Deserialize, Serialize};
 use kvraft_known_bugs::EnabledBug;
 use kvraft_types::NodeId;
 
-/// Settings of a core, fixed at its start.
+/// Settings of a core, fixed at its start. Begin with [`Config::new`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Config {
     /// Identifier of this node.
     pub id: NodeId,

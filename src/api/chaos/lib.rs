@@ -62,10 +62,5 @@ pub use invalid_fault::InvalidFault;
 pub use node_selector::NodeSelector;
 pub use skewed_clock::SkewedClock;
 
-/// Path by which the simulator imports [`Fault`].
-pub mod released {
-    pub use crate::Fault;
-}
-
 /// Link in one direction: from, to.
 pub type DirectedLink = (kvraft_types::NodeId, kvraft_types::NodeId);

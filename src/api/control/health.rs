@@ -8,8 +8,6 @@ use kvraft_health::{
 };
 use kvraft_types::{LogIndex, NodeId};
 
-pub use crate::adapters::{ClusterReport, NodeReport, node_report};
-
 /// Time without an answer after which a leader counts a follower as lost. An observer waits as long
 /// for a status.
 const LOST_AFTER_MILLIS: u64 = 2_000;

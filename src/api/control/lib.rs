@@ -19,7 +19,6 @@
 #[macro_use]
 mod wire;
 
-mod adapters;
 mod admin;
 pub mod call_record;
 mod client;
@@ -42,7 +41,6 @@ mod status;
 mod traffic;
 mod types;
 
-pub use adapters::{Refused, RequestError, payload};
 pub use admin::{
     MAX_CHANGES, MAX_CHUNK, SnapshotClient, SnapshotDescription, admin_timeout, discard_log,
     read_changes, write_outcome,

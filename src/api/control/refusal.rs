@@ -13,8 +13,6 @@ pub struct ControlRefusal {
     pub kind: RefusalKind,
     /// Sentence for people.
     pub why: String,
-    /// Same as [`can_override`](Self::can_override).
-    pub guarded: bool,
 }
 
 /// Reason for a refusal, as far as programs must know it.
@@ -38,7 +36,7 @@ impl RefusalKind {
 
 impl ControlRefusal {
     pub fn new(kind: RefusalKind, why: String) -> ControlRefusal {
-        ControlRefusal { kind, why, guarded: kind == RefusalKind::Guarded }
+        ControlRefusal { kind, why }
     }
 
     /// True if the client can override the refusal with `yes`.

@@ -33,7 +33,7 @@ impl NodeClient {
         who: String,
         socket: Socket,
         login: Option<&Login>,
-    ) -> Result<Option<NodeClient>, String> {
+    ) -> Result<NodeClient, String> {
         let (client, connection) = Connection::open::<client::Client>(socket, Limits::default());
         let admin = async {
             let mut request = client.admin_request();
@@ -43,7 +43,7 @@ impl NodeClient {
             request.send().promise.await?.get()?.get_node()
         };
         match admin.await {
-            Ok(node) => Ok(Some(NodeClient::over(who, (node, connection)))),
+            Ok(node) => Ok(NodeClient::over(who, (node, connection))),
             Err(error) if error.extra.is_empty() => Err(error.to_string()),
             Err(error) => Err(error.extra.replace("remote exception: ", "")),
         }

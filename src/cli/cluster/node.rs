@@ -10,7 +10,7 @@ use crate::failure::{Cause, CommandResult, Failure};
 use crate::output::{self, Format, Progress, WAITING_FOR_LEADER};
 use crate::{Global, cluster};
 use kvraft_chaos as chaos;
-use kvraft_control::{Action, ClusterStatus, ControlError, RequestError, State, SupervisorClient};
+use kvraft_control::{Action, ClusterStatus, ControlError, State, SupervisorClient};
 use kvraft_supervisor::launch;
 use kvraft_types::NodeId;
 
@@ -240,8 +240,7 @@ async fn distinct_ids(
 }
 
 fn action_failure(global: &Global, action: Action, error: ControlError) -> Failure {
-    let failure = Failure::from(RequestError::from(error))
-        .suggest("check the nodes", global.command("cluster status"));
+    let failure = Failure::from(error).suggest("check the nodes", global.command("cluster status"));
     match failure.cause {
         Cause::Supervisor if action == Action::Start => failure.caused_by(Cause::Unready),
         _ => failure,

@@ -20,7 +20,6 @@ use kvraft_config::{
     TimeoutMode, TlsMode, Transport,
 };
 use kvraft_consensus::{Algorithm, FaultModel};
-use kvraft_control::health::ClusterReport;
 use kvraft_control::{ClusterStatus, State, SupervisorClient};
 use kvraft_diagnosis::Diagnosis;
 use kvraft_handle::{check_config, save_engine};
@@ -225,7 +224,7 @@ pub async fn run(global: &Global, command: Up) -> CommandResult {
 }
 
 /// A cluster with a problem has just got its remedy as the next step.
-fn suggest_first_steps(global: &Global, report: &ClusterReport) {
+fn suggest_first_steps(global: &Global, report: &ClusterStatus) {
     if Diagnosis::of(report).is_healthy() {
         output::hint(Advice::new(
             "write a key, watch the cluster in your browser, or list its ports",
@@ -316,7 +315,7 @@ async fn wait_until_started(
     global: &Global,
     supervisor: &SupervisorClient,
     timeout: Duration,
-) -> Result<ClusterReport, Failure> {
+) -> Result<ClusterStatus, Failure> {
     let progress = Progress::spinner("starting");
     let show = |status: &ClusterStatus| {
         let running = status.nodes.iter().filter(|node| node.state == State::Running).count();
@@ -324,7 +323,7 @@ async fn wait_until_started(
         progress.message(format!("{running} of {} nodes running, {leader}", status.nodes.len()));
     };
     let waited = launch::wait_for(supervisor, timeout, |report| {
-        show(&report.status);
+        show(report);
         launch::has_started(report)
     });
     let failure = match waited.await {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::common::interrupt::Interrupt;
 use crate::failure::{Exit, Failure};
 use crate::output::Progress;
-use kvraft_control::{ControlError, RequestError, SupervisorClient};
+use kvraft_control::{ControlError, SupervisorClient};
 
 /// Interval between updates of the progress line.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -20,7 +20,7 @@ pub async fn with_progress<T>(
         // Ctrl-C must be handled before the call begins.
         biased;
         failure = follow(supervisor, what) => Err(failure),
-        done = call => done.map_err(|error| RequestError::from(error).into()),
+        done = call => done.map_err(Failure::from),
     }
 }
 

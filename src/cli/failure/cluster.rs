@@ -45,7 +45,6 @@ impl From<HandleError> for Failure {
             HandleError::Operator(error) => {
                 error.downcast().map_or_else(|_| Failure::failed(message), |failure| *failure)
             }
-            HandleError::LongCall(error) => error.into(),
             HandleError::Engine(error) => error.into(),
             HandleError::Member(error) => error.into(),
             HandleError::Recovery(error) => error.into(),

@@ -6,8 +6,7 @@
 use super::{Cause, Failure};
 use kvraft_client::{CauseKind, ClientError, EndpointState, EndpointStatus, FailureDetails};
 use kvraft_config::Address;
-use kvraft_control::State;
-use kvraft_control::health::ClusterReport;
+use kvraft_control::{ClusterStatus, State};
 use kvraft_handle::error::SupervisorView;
 use kvraft_handle::{ClusterHandle, HandleError};
 use kvraft_health::ProblemKind;
@@ -41,7 +40,7 @@ fn of_request(
 
 fn with_report(
     cluster: &ClusterHandle,
-    ClusterReport { status, health, .. }: &ClusterReport,
+    status: &ClusterStatus,
     error: &ClientError,
     details: &FailureDetails,
     failure: Failure,
@@ -55,7 +54,8 @@ fn with_report(
         };
         let failure =
             replace(error, &format!("node {} did not answer{effect}", node.node), failure);
-        let others = health.has_quorum().then_some("or ask the other nodes: leave out --node");
+        let others =
+            status.health.has_quorum().then_some("or ask the other nodes: leave out --node");
         return others.into_iter().fold(failure, Failure::next);
     }
     let running_node = |address: &Address| {
@@ -69,8 +69,8 @@ fn with_report(
     }
     let is_only_slow = matches!(error, ClientError::NoQuorum(_))
         && named_node.is_none()
-        && health.has_quorum()
-        && health.has(ProblemKind::Stalled);
+        && status.health.has_quorum()
+        && status.health.has(ProblemKind::Stalled);
     let brief = match is_only_slow {
         true => ClientError::NotProposed(Box::new(details.clone())).brief(),
         false => error.brief(),

@@ -31,7 +31,7 @@ pub trait Backend {
     fn status(&self) -> ClusterStatus;
     /// Returns the name and version of the store that the nodes run, unless it is kvraft.
     fn foreign_engine(&self, status: &ClusterStatus) -> Option<String>;
-    fn client_port(&self, node: NodeId) -> Result<ClientPort, kvraft_control::Refused>;
+    fn client_port(&self, node: NodeId) -> Result<ClientPort, ControlRefusal>;
     /// Returns the active faults, and those that ended recently.
     fn faults(&self) -> (Vec<Fault>, Vec<EndedFault>);
     /// Returns the active faults of named clients.

@@ -15,7 +15,7 @@ use bytes::Bytes;
 
 use super::{Backend, ClientPort};
 use kvraft_client::{ClientError, EndpointState, Options};
-use kvraft_control::Refused;
+use kvraft_control::ControlRefusal;
 use kvraft_net::login::{Login, PLACEHOLDER_TOKEN};
 use kvraft_store_client::{Access, StoreClient};
 use kvraft_types::NodeId;
@@ -34,7 +34,7 @@ pub enum ConnectError {
     #[error("another node answers at the address of node {0}")]
     OtherNode(NodeId),
     #[error("{0}")]
-    NoPort(Refused),
+    NoPort(ControlRefusal),
 }
 
 /// Connects to `node`. The client acts as the user of `login`, or else as nobody.

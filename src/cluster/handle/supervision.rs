@@ -65,6 +65,6 @@ pub async fn follow<T>(
         // The operator must be ready to cancel before the call begins.
         biased;
         error = cluster.operator.follow(supervisor, activity) => Err(HandleError::Operator(error)),
-        done = call => done.map_err(|error| HandleError::LongCall(error.into())),
+        done = call => done.map_err(HandleError::Control),
     }
 }

@@ -84,7 +84,7 @@ pub async fn of_supervisor(cluster: &ClusterHandle) -> SupervisorView {
     if matches!(cluster.kind, Kind::Direct) && !selection.endpoints.iter().all(is_own) {
         return SupervisorView::Elsewhere;
     }
-    status.map_or(SupervisorView::Silent, |status| SupervisorView::Report(Box::new(status.into())))
+    status.map_or(SupervisorView::Silent, |status| SupervisorView::Report(Box::new(status)))
 }
 
 pub async fn wait(
@@ -99,7 +99,7 @@ pub async fn wait(
     let supervisor = cluster.supervisor().await?;
     let _progress = cluster.operator.begin(Activity::Waiting(until));
     match launch::wait_for(&supervisor, timeout, |it| launch::is_reached(until, it)).await {
-        Ok(report) => Ok(StatusView::Reported(Box::new(report.status))),
+        Ok(status) => Ok(StatusView::Reported(Box::new(status))),
         Err(error) => Err(WaitError::Unready(Box::new(Unready {
             error: error.into(),
             last: supervisor.status().await.ok().map(|it| StatusView::Reported(it.into())),

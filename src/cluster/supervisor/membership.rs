@@ -313,7 +313,7 @@ impl Membership {
     }
 
     fn intent(&self, id: NodeId) -> Option<MembershipIntent> {
-        Some(self.cluster.state().nodes.get(&id).filter(|it| it.retired.is_none())?.standing)
+        Some(self.cluster.state().nodes.get(&id).filter(|it| it.retired.is_none())?.intent)
     }
 
     /// Waits until `id` has every entry that the leader had in `view`.
@@ -364,8 +364,8 @@ impl Membership {
     }
 
     /// Records the intended membership of a node.
-    async fn set_membership_intent(&self, id: NodeId, standing: MembershipIntent) {
-        self.cluster.update_record(id, |record| record.standing = standing);
+    async fn set_membership_intent(&self, id: NodeId, intent: MembershipIntent) {
+        self.cluster.update_record(id, |record| record.intent = intent);
         self.cluster.save().await;
     }
 

@@ -79,8 +79,8 @@ pub struct NodeRecord {
     #[serde(default = "yes")]
     pub founder: bool,
     /// Intended membership of the node.
-    #[serde(default = "member")]
-    pub standing: MembershipIntent,
+    #[serde(rename = "standing", default = "member")]
+    pub intent: MembershipIntent,
     /// Set if the node was removed.
     #[serde(default)]
     pub retired: Option<Retirement>,
@@ -135,7 +135,7 @@ impl NodeRecord {
         };
         Ok(NodeRecord {
             founder,
-            standing: if founder { MembershipIntent::Member } else { MembershipIntent::Joining },
+            intent: if founder { MembershipIntent::Member } else { MembershipIntent::Joining },
             retired: None,
             peer,
             client,

@@ -12,8 +12,8 @@ use kvraft_config::{Address, ClusterConfig, PeerEndpoint};
 use kvraft_console::{ClientPort, Reply, Traffic};
 use kvraft_control::health::{judge_remote, judge_with_faults};
 use kvraft_control::{
-    Action, ClusterStatus, EndedFault, Event, HealResult, InjectionResult, NodeState, Retired,
-    State, Throughput,
+    Action, ClusterStatus, ControlRefusal, EndedFault, Event, HealResult, InjectionResult,
+    NodeState, Retired, State, Throughput,
 };
 use kvraft_net::tls::cluster_credentials;
 use kvraft_observe::{ProbeSource, TlsMetrics, VERSION};
@@ -84,7 +84,7 @@ impl Supervisor {
         node_state.problem = remote_problem.or(lifecycle.problem().map(str::to_owned));
         node_state.report = node.report.clone().map(|(report, _)| report);
         node_state.report_millis = node.report.as_ref().map(|(_, at)| *at);
-        node_state.intent = record.standing;
+        node_state.intent = record.intent;
         node_state.progress = node.progress.clone();
         let reports: Vec<_> = self.nodes.reports().collect();
         let reports: Vec<_> = reports.iter().map(|report| &**report).collect();
@@ -134,7 +134,7 @@ impl kvraft_console::Backend for Supervisor {
         self.cluster.engine.foreign_label(status)
     }
 
-    fn client_port(&self, node: NodeId) -> Result<ClientPort, kvraft_control::Refused> {
+    fn client_port(&self, node: NodeId) -> Result<ClientPort, ControlRefusal> {
         let status = self.status_before_judgement();
         let state = status.node(node).ok_or_else(|| format!("there is no node {node}"))?;
         if let Some(remote) = &self.cluster.remote {

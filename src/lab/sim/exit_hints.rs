@@ -12,9 +12,14 @@
 
 use super::SimulatedCore;
 use super::coverage::FurtherEvent;
-use super::simulation::Simulation;
+use super::properties::PropertyResult;
+use super::simulation::{ScheduledEvent, Simulation};
+use kvraft_chaos::link::{Class, Link, Policy};
 use kvraft_replica::Event;
-use kvraft_types::{Random, Term};
+use kvraft_types::{Instant, Random, Term};
+
+/// Size of the packet that closes a connection.
+const HINT_BYTES: usize = 64;
 
 impl<C: SimulatedCore> Simulation<C> {
     /// Lets the other nodes notice that a process has exited. A machine that loses power closes no
@@ -32,7 +37,9 @@ impl<C: SimulatedCore> Simulation<C> {
             }
             let Some(term) = self.lose_connection(index, exited) else { continue };
             self.coverage.count_further(FurtherEvent::ExitNoticed);
-            self.pass_hint(index, term);
+            for at in self.arrivals_under(policy) {
+                self.enqueue(at, ScheduledEvent::ExitHint { node: index, term });
+            }
         }
     }
 
@@ -42,7 +49,7 @@ impl<C: SimulatedCore> Simulation<C> {
         for index in (0..self.nodes.len()).filter(|_| random.chance(0.3)) {
             let Some(term) = self.lose_connection(index, leader) else { continue };
             self.coverage.count_further(FurtherEvent::ConnectionReset);
-            self.pass_hint(index, term);
+            self.enqueue(self.now, ScheduledEvent::ExitHint { node: index, term });
         }
     }
 
@@ -58,17 +65,36 @@ impl<C: SimulatedCore> Simulation<C> {
         Some(replica.term())
     }
 
+    /// Returns the times at which the copies of a hint arrive over a link with this policy.
+    fn arrivals_under(&mut self, policy: Policy) -> Vec<Instant> {
+        // Each follower's hint meets its own delays.
+        self.mix(1);
+        let mut link = Link::new(Random::from_seed(self.digest));
+        // An invalid policy would have been refused with the schedule.
+        let _ = link.set_policy(policy, self.now);
+        let at_once = link.admit((), Class::Control, HINT_BYTES, self.now);
+        let mut arrivals = Vec::from_iter(at_once.map(|()| self.now));
+        while let Some(at) = link.next_deadline() {
+            arrivals.extend(link.due(at).map(|()| at));
+        }
+        arrivals
+    }
+
     /// Tells a node that the leader of `term` seems to have exited.
-    fn pass_hint(&mut self, index: usize, term: Term) {
+    pub(crate) fn pass_hint(&mut self, index: usize, term: Term) -> PropertyResult {
         let node = &mut self.nodes[index];
-        let (id, event) = (node.id, Event::LeaderExited { term });
-        let text = || format!("{id} gets a hint: the leader of term {term} has exited");
+        if !node.is_up() {
+            return Ok(());
+        }
+        let id = node.id;
+        let still = if node.paused > 0 { " (paused)" } else { "" };
+        let text = || format!("{id}{still} gets a hint: the leader of term {term} has exited");
         self.story.record(self.now, text);
+        let event = Event::LeaderExited { term };
         if node.paused > 0 {
             node.keep(event);
-        } else if let Some(replica) = &mut node.replica {
-            replica.handle(node.clock.local(self.now), event);
-            self.arrange_wake(index);
+            return Ok(());
         }
+        self.turn(index, event)
     }
 }

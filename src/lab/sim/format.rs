@@ -154,7 +154,7 @@ pub fn duration(time: Duration) -> String {
 pub fn peer_message<C: SimulatedCore>(message: &PeerMessage<C::Message>) -> String {
     match message {
         PeerMessage::Consensus(message) => C::describe(message),
-        PeerMessage::Relay { request: it, .. } => format!("for a client: {}", request(it)),
+        PeerMessage::Forward { request: it, .. } => format!("for a client: {}", request(it)),
         PeerMessage::ForwardReply { response: it, .. } => format!("to a client: {}", response(it)),
         PeerMessage::ForwardQuestion { ticket, .. } => {
             format!("question about the forward {ticket}")
@@ -235,7 +235,7 @@ pub fn class_and_size<C: SimulatedCore>(message: &PeerMessage<C::Message>) -> (C
             MessageSummary::Urgent => (Class::Control, C::link_bytes(message)),
             _ => (Class::Bulk, C::link_bytes(message)),
         },
-        PeerMessage::Relay { request, .. } => {
+        PeerMessage::Forward { request, .. } => {
             let payload = match request {
                 Request::Write { command: bytes } | Request::Read { query: bytes, .. } => {
                     bytes.len()

@@ -173,15 +173,13 @@ impl<C: SimulatedCore> Node<C> {
     ) -> Result<OpenReport, LogError> {
         let origin = Instant(Duration::from_millis(self.random.below(1_000_000)));
         self.clock = SkewedClock::new(now, origin);
-        let config = Config {
-            cache_bytes: setting.cache_bytes,
-            max_message_bytes: setting.max_message_bytes,
-            max_in_flight_messages: setting.max_in_flight,
-            snapshot_chunk_bytes: setting.snapshot_chunk_bytes,
-            keep_entries: setting.keep_entries,
-            lease: setting.lease.then_some(Lease { clock_error: Duration::from_millis(5) }),
-            ..Config::new(self.id, self.random.bits())
-        };
+        let mut config = Config::new(self.id, self.random.bits());
+        config.cache_bytes = setting.cache_bytes;
+        config.max_message_bytes = setting.max_message_bytes;
+        config.max_in_flight_messages = setting.max_in_flight;
+        config.snapshot_chunk_bytes = setting.snapshot_chunk_bytes;
+        config.keep_entries = setting.keep_entries;
+        config.lease = setting.lease.then_some(Lease { clock_error: Duration::from_millis(5) });
         let mut options = Options {
             log: LogOptions {
                 segment_bytes: setting.segment_bytes,

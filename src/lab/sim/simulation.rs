@@ -19,9 +19,8 @@ use super::schedule::{Schedule, SimFault};
 use super::script::{InFlightMessage, Script};
 use super::trace::Trace;
 use super::{SimulatedCore, format};
+use kvraft_chaos::Fault;
 use kvraft_chaos::link::{Link, Policy, set_faults};
-use kvraft_chaos::released::Fault;
-use kvraft_chaos::{FaultId, FaultSpec};
 use kvraft_consensus::{Configuration, Lie};
 use kvraft_kv::founding_commands;
 use kvraft_replica::{Event, PeerMessage};
@@ -46,6 +45,11 @@ pub enum ScheduledEvent {
     },
     /// A message arrives without any delay.
     AtOnce,
+    /// A node notices that the leader of `term` seems to have exited.
+    ExitHint {
+        node: usize,
+        term: Term,
+    },
     /// A client performs its next action.
     Client {
         client: usize,
@@ -90,8 +94,6 @@ pub struct Simulation<C: SimulatedCore> {
     pub stage: Option<SimScenarioRunner>,
     /// Active faults of the scenario, each with the index of its step.
     pub injected: Vec<(usize, Fault)>,
-    /// Requests of those among them that have no released shape.
-    pub(crate) newer_faults: BTreeMap<FaultId, FaultSpec>,
     /// Members in the latest configuration that any node has applied.
     pub members: (LogIndex, Configuration),
     /// Time and winner of each election so far.
@@ -158,7 +160,6 @@ impl<C: SimulatedCore> Simulation<C> {
             in_force: BTreeMap::new(),
             stage: schedule.scenario.clone().map(SimScenarioRunner::new),
             injected: Vec::new(),
-            newer_faults: BTreeMap::new(),
             members: (LogIndex(0), initial),
             elected: Vec::new(),
             told: BTreeMap::new(),
@@ -233,6 +234,7 @@ impl<C: SimulatedCore> Simulation<C> {
             ScheduledEvent::Wake { node, life } => self.wake(node, life),
             ScheduledEvent::Disk { node, life } => self.disk_done(node, life),
             ScheduledEvent::Arrival { link } => self.arrive(link),
+            ScheduledEvent::ExitHint { node, term } => self.pass_hint(node, term),
             ScheduledEvent::AtOnce => match self.at_once.pop_front() {
                 Some((from, to, message)) => self.deliver(from, to, message),
                 None => Ok(()),
@@ -340,15 +342,7 @@ impl<C: SimulatedCore> Simulation<C> {
         if self.story.is_wanted() && self.should_trace(sender, receiver, &message) {
             self.story.record(now, || {
                 let still = if paused { " (paused)" } else { "" };
-                match &message {
-                    PeerMessage::Consensus(hint) if from == to => {
-                        format!("{receiver}{still} gets a hint: {}", C::describe_hint(hint))
-                    }
-                    _ => format!(
-                        "{sender} → {receiver}{still}: {}",
-                        format::peer_message::<C>(&message)
-                    ),
-                }
+                format!("{sender} → {receiver}{still}: {}", format::peer_message::<C>(&message))
             });
         }
         let to_leader = match &message {

@@ -10,7 +10,8 @@ use super::admin_requests::InFlightAdminRequests;
 use super::faults::Faults;
 use super::shutdown::Shutdown;
 use super::snapshot_file::SnapshotFile;
-use kvraft_control::{NodeStatus, admin_timeout, payload, read_changes, write_outcome};
+use kvraft_chaos::FaultTable;
+use kvraft_control::{NodeStatus, admin_timeout, read_changes, write_outcome};
 use kvraft_protocol::{AdminRequest, AdminResult};
 use kvraft_schema::control_capnp::node as schema;
 use kvraft_types::NodeId;
@@ -121,9 +122,9 @@ impl schema::Server for ControlServer {
         params: schema::SetFaultsParams,
         mut results: schema::SetFaultsResults,
     ) -> Result<(), capnp::Error> {
-        match payload::fault_table::read(params.get()?) {
+        match FaultTable::from_json(params.get()?.get_table()?.to_str()?) {
             Ok(table) => self.faults.set(table),
-            Err(error) => results.get().set_refused(error.to_string()),
+            Err(why) => results.get().set_refused(why),
         }
         Ok(())
     }

@@ -293,17 +293,16 @@ fn options(config: &NodeConfig, limits: &Limits) -> Options {
     // A follower drops a message that exceeds its room in the log, and waits for a repetition.
     let segment_bytes = lowered(|limits| limits.segment_bytes)
         .unwrap_or(config.segment_bytes.max(2 * limits.max_request_bytes as u64));
-    let consensus = Config {
-        election_timeout: millis(config.election_timeout_min_millis)
-            ..millis(config.election_timeout_max_millis),
-        heartbeat_interval: millis(config.heartbeat_millis),
-        keep_entries: config.keep_entries,
-        lease: config.lease_clock_error_millis.map(|error| Lease { clock_error: millis(error) }),
-        max_message_bytes: limits.message_bytes.min(segment_bytes as usize / 4),
-        snapshot_chunk_bytes: limits.snapshot_chunk_bytes,
-        cache_bytes: limits.cache_bytes,
-        ..Config::new(config.node, rand::random())
-    };
+    let mut consensus = Config::new(config.node, rand::random());
+    consensus.election_timeout =
+        millis(config.election_timeout_min_millis)..millis(config.election_timeout_max_millis);
+    consensus.heartbeat_interval = millis(config.heartbeat_millis);
+    consensus.keep_entries = config.keep_entries;
+    consensus.lease =
+        config.lease_clock_error_millis.map(|error| Lease { clock_error: millis(error) });
+    consensus.max_message_bytes = limits.message_bytes.min(segment_bytes as usize / 4);
+    consensus.snapshot_chunk_bytes = limits.snapshot_chunk_bytes;
+    consensus.cache_bytes = limits.cache_bytes;
     let log = LogOptions { segment_bytes, ..LogOptions::default() };
     Options {
         log,

@@ -113,7 +113,7 @@ fn is_urgent<C: WireFormat>(QueuedMessage { size, message, .. }: &QueuedMessage<
         PeerMessage::Consensus(message) => C::summarize(message) == MessageSummary::Urgent,
         PeerMessage::ForwardReply { .. } => *size <= SMALL_REPLY,
         PeerMessage::ForwardUnknown { .. } => true,
-        PeerMessage::Relay { .. }
+        PeerMessage::Forward { .. }
         | PeerMessage::ForwardQuestion { .. }
         | PeerMessage::StateHash { .. }
         | PeerMessage::Supports { .. }

@@ -34,7 +34,7 @@ pub fn read_request<M>(from: relay::Reader<'_>) -> Result<PeerMessage<M>, CodecE
     if matches!(&request, Request::Write { command } if command.is_empty()) {
         return Ok(PeerMessage::ForwardQuestion { ticket, term });
     }
-    Ok(PeerMessage::Relay { ticket, term, request, timeout, trace })
+    Ok(PeerMessage::Forward { ticket, term, request, timeout, trace })
 }
 
 pub fn write_reply(

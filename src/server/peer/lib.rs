@@ -75,7 +75,7 @@ pub fn size<C: WireFormat>(message: &PeerMessage<C::Message>) -> usize {
     FRAME
         + match message {
             PeerMessage::Consensus(message) => C::payload_size(message),
-            PeerMessage::Relay { request, .. } => client_messages::request_size(request),
+            PeerMessage::Forward { request, .. } => client_messages::request_size(request),
             PeerMessage::ForwardReply { response, .. } => client_messages::response_size(response),
             PeerMessage::ForwardUnknown { why, .. } => why.len(),
             PeerMessage::RepairReply { verdict: RepairVerdict::Entry(entry), .. } => {
@@ -141,7 +141,7 @@ fn write_message<C: WireFormat>(
 ) {
     match message {
         PeerMessage::Consensus(message) => C::write_message(message, to),
-        PeerMessage::Relay { ticket, term, request, timeout, trace } => {
+        PeerMessage::Forward { ticket, term, request, timeout, trace } => {
             let mut forward = to.init_relay();
             forward.set_ticket(ticket.0);
             forward.set_term(term.0);

@@ -129,7 +129,7 @@ fn consensus() -> Vec<Message> {
 
 fn batch() -> Batch {
     let mut messages: Vec<_> = consensus().into_iter().map(PeerMessage::Consensus).collect();
-    messages.extend(requests().into_iter().map(|request| PeerMessage::Relay {
+    messages.extend(requests().into_iter().map(|request| PeerMessage::Forward {
         ticket: RequestId(5),
         term: Term(3),
         request,
@@ -252,7 +252,7 @@ fn oversized_batches_and_requests_are_refused() {
     let many = Batch { messages: vec![reply; peer_messages::MAX_MESSAGES + 1], ..batch() };
     assert!(decode(&encode(&many)).unwrap_err().to_string().contains("the limit is 4096"));
     let command = Bytes::from(vec![0; client_messages::MAX_REQUEST_BYTES + 1]);
-    let forward = PeerMessage::Relay {
+    let forward = PeerMessage::Forward {
         ticket: RequestId(1),
         term: Term(3),
         request: Request::Write { command },

@@ -282,7 +282,7 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
                     self.step(Input::Receive { from, message })
                 }
             },
-            PeerMessage::Relay { ticket, term, request, timeout, trace } => {
+            PeerMessage::Forward { ticket, term, request, timeout, trace } => {
                 if router.forwards.is_new(cx, (from, ticket), &request, term) {
                     let origin = Origin::Peer { node: from, ticket };
                     let pending = PendingRequest::new(cx.now, origin, request, timeout, trace);

@@ -58,7 +58,7 @@ pub enum PeerMessage<M> {
     /// Client's request that a follower forwards to the leader. It is sent once under each ticket.
     /// `term` is the term in which the receiver leads, as known to the sender. `trace` is the
     /// sender's trace context of a traced request.
-    Relay {
+    Forward {
         ticket: RequestId,
         term: Term,
         request: Request,

@@ -268,7 +268,7 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
                 self.on_chunk(from, (index, term), offset, chunk);
             }
             // An earlier run of this node may have accepted the write.
-            PeerMessage::Relay { ticket, request, .. } => {
+            PeerMessage::Forward { ticket, request, .. } => {
                 let response = if request.is_write() {
                     Response::Unknown(leader_restarted(self.id))
                 } else {

@@ -252,7 +252,7 @@ impl Router {
         match self.forwards.large_writes.begin(cx, (id, &request), to, timeout) {
             Some(timeout) => {
                 cx.counters.relayed += 1;
-                cx.send(to, PeerMessage::Relay { ticket: id, term, request, timeout, trace });
+                cx.send(to, PeerMessage::Forward { ticket: id, term, request, timeout, trace });
             }
             None => cx.counters.retries_waiting += 1,
         }

@@ -47,7 +47,7 @@ pub fn is_large(request: &Request) -> bool {
 
 /// True if the message forwards a [large](is_large) request.
 pub fn is_large_forward<M>(message: &PeerMessage<M>) -> bool {
-    matches!(message, PeerMessage::Relay { request, .. } if is_large(request))
+    matches!(message, PeerMessage::Forward { request, .. } if is_large(request))
 }
 
 /// True if a message may travel with the urgent ones while a large forward is on its way. `backlog`
@@ -55,7 +55,7 @@ pub fn is_large_forward<M>(message: &PeerMessage<M>) -> bool {
 ///
 /// A question stays in line, because it asks about the writes before it.
 pub fn may_overtake<M>(message: &PeerMessage<M>, backlog: usize) -> bool {
-    matches!(message, PeerMessage::Relay { .. }) && backlog <= MAX_OVERTAKING_BYTES
+    matches!(message, PeerMessage::Forward { .. }) && backlog <= MAX_OVERTAKING_BYTES
 }
 
 /// True if urgent messages must bypass a connection with this many undelivered bytes.

@@ -33,7 +33,8 @@ fn intercept_forward(world: &mut World) -> TestResult<PeerMessage<Message>> {
     let limit = world.now() + SECOND;
     loop {
         let messages = &mut world.sim.at_once;
-        if let Some(at) = messages.iter().position(|it| matches!(it.2, PeerMessage::Relay { .. })) {
+        if let Some(at) = messages.iter().position(|it| matches!(it.2, PeerMessage::Forward { .. }))
+        {
             return Ok(messages.remove(at).unwrap().2);
         }
         assert!(world.step(limit)?, "no forward is sent");

@@ -17,7 +17,7 @@ use super::selection::Selection;
 use kvraft_backup_file::UnpackError;
 use kvraft_client::ClientError;
 use kvraft_config::{ConfigError, Endpoint, LayoutError};
-use kvraft_control::ControlError;
+use kvraft_control::{ClusterStatus, ControlError};
 use kvraft_engine::Unsupported;
 use kvraft_node_files::DataError;
 use kvraft_supervisor::launch::LaunchError;
@@ -65,9 +65,6 @@ pub enum HandleError {
     TimedOut { activity: Activity, why: Option<String> },
     #[error("cannot write into {}: {source}", directory.display())]
     WriteInto { directory: PathBuf, source: io::Error },
-    /// Error of a call that the operator has followed.
-    #[error(transparent)]
-    LongCall(kvraft_control::RequestError),
     #[error(transparent)]
     Operator(OperatorError),
 
@@ -126,7 +123,7 @@ pub enum SupervisorView {
     /// The client has endpoints, which may belong to any cluster.
     Elsewhere,
     Silent,
-    Report(Box<kvraft_control::health::ClusterReport>),
+    Report(Box<ClusterStatus>),
 }
 
 fn list(nodes: &[NodeId]) -> String {

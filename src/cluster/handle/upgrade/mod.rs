@@ -45,7 +45,7 @@ pub(crate) async fn plan<'a>(
     let supported = cluster.engine().require(Feature::ProgramPerNode, "this command");
     supported.map_err(UpgradeError::Unsupported)?;
     check_members(cluster, request, &supervisor.status().await?)?;
-    let status = launch::wait_for(&supervisor, request.timeout, launch::has_started).await?.status;
+    let status = launch::wait_for(&supervisor, request.timeout, launch::has_started).await?;
     let targets = targets(cluster, request, &status).await?;
     Ok(Rollout::new(cluster, targets, request.stop_after.unwrap_or(usize::MAX), request.timeout))
 }

@@ -130,10 +130,10 @@ impl<'a> Rollout<'a> {
     /// Waits until the cluster can spare a member. Another one may have failed since the last step.
     async fn wait_for_all_members(&self) -> Result<ClusterStatus, HandleError> {
         let supervisor = self.cluster.supervisor().await?;
-        let report = launch::wait_for(&supervisor, self.timeout, launch::has_started).await?;
-        match first_down(self.cluster, &report.status) {
+        let status = launch::wait_for(&supervisor, self.timeout, launch::has_started).await?;
+        match first_down(self.cluster, &status) {
             Some(down) => Err(UpgradeError::DownMeanwhile(down).into()),
-            None => Ok(report.status),
+            None => Ok(status),
         }
     }
 

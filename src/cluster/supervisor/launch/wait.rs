@@ -6,7 +6,6 @@ use tokio::time::{Instant, sleep};
 
 use super::LaunchError;
 use crate::poll_interval;
-use kvraft_control::health::ClusterReport;
 use kvraft_control::{ClusterStatus, State, SupervisorClient};
 use kvraft_process::spawn::last_lines;
 
@@ -26,11 +25,11 @@ pub async fn wait(
     timeout: Duration,
     mut progress: impl FnMut(&ClusterStatus),
 ) -> Result<ClusterStatus, LaunchError> {
-    let reached = wait_for(client, timeout, |status| {
+    wait_for(client, timeout, |status| {
         progress(status);
         is_reached(until, status)
-    });
-    Ok(reached.await?.status)
+    })
+    .await
 }
 
 /// True if the condition holds. Fails if it cannot hold until an operator acts.
@@ -43,7 +42,7 @@ pub fn is_reached(until: Until, status: &ClusterStatus) -> Result<bool, LaunchEr
 
 /// True if every node that should run follows a leader. Commands that start a cluster wait only
 /// for this, because a full cluster must start before it can be repaired.
-pub fn has_started(status: &ClusterReport) -> Result<bool, LaunchError> {
+pub fn has_started(status: &ClusterStatus) -> Result<bool, LaunchError> {
     check_nodes(status).map(|()| status.health.has_started)
 }
 
@@ -51,17 +50,17 @@ pub fn has_started(status: &ClusterReport) -> Result<bool, LaunchError> {
 pub async fn wait_for(
     client: &SupervisorClient,
     timeout: Duration,
-    mut is_done: impl FnMut(&ClusterReport) -> Result<bool, LaunchError>,
-) -> Result<ClusterReport, LaunchError> {
+    mut is_done: impl FnMut(&ClusterStatus) -> Result<bool, LaunchError>,
+) -> Result<ClusterStatus, LaunchError> {
     let end = Instant::now() + timeout;
     loop {
         let start = Instant::now();
-        let status = ClusterReport::from(client.status().await?);
+        let status = client.status().await?;
         if is_done(&status)? {
             return Ok(status);
         }
         if Instant::now() >= end {
-            let (name, why) = (status.name.clone(), status.health.describe_problems());
+            let (name, why) = (status.name, status.health.describe_problems());
             return Err(LaunchError::NotReady { name, patience: timeout, why });
         }
         sleep(poll_interval::after(start.elapsed())).await;

@@ -25,7 +25,7 @@ impl Membership {
         }
         let state = self.cluster.state();
         let removed = state.live().find(|(id, record)| {
-            record.standing == MembershipIntent::Member
+            record.intent == MembershipIntent::Member
                 && !leader.is_member(*id)
                 && !self.cluster.engine.may_rejoin(&self.cluster.directory.node(*id))
         });

@@ -65,7 +65,8 @@ fn failed(error: impl ToString) -> AttachError {
 /// Returns timings with the nodes' longest election timeout, which random faults must outlast.
 fn timings_of(answers: &[Option<Answer>]) -> Timings {
     let timeout = |answer: &Answer| {
-        let reported = answer.condition.as_ref().and_then(|it| it.election_timeout_max_millis);
+        let reported =
+            answer.report.condition.as_ref().and_then(|it| it.election_timeout_max_millis);
         reported.unwrap_or(ASSUMED_ELECTION_TIMEOUT_MILLIS)
     };
     let default = Timings::default();

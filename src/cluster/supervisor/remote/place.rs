@@ -13,9 +13,7 @@ use tokio::sync::Mutex;
 use tokio::time::timeout;
 
 use kvraft_config::{Address, Endpoint};
-use kvraft_control::health::{NodeReport, node_report};
 use kvraft_control::{MemberAddress, NodeClient, NodeStatus};
-use kvraft_health::Condition;
 use kvraft_net::login::Login;
 use kvraft_net::tls::Credentials;
 use kvraft_rpc::{Stream, dial};
@@ -38,7 +36,6 @@ pub const NEEDS_EXEC: &str = "faults need the nodes' control sockets: add --ssh 
 /// Everything that one poll of a node yields.
 pub struct Answer {
     pub report: NodeStatus,
-    pub condition: Option<Condition>,
     /// Addresses of the members that the node knows.
     pub members: Vec<MemberAddress>,
 }
@@ -75,7 +72,7 @@ impl Place {
     pub async fn ask(&self) -> Option<Answer> {
         let asked = async {
             let client = self.admin().await?;
-            let both = futures::try_join!(node_report(&client, STATUS_TIMEOUT), client.members());
+            let both = futures::try_join!(client.status(STATUS_TIMEOUT), client.members());
             if both.is_err() {
                 // The host may have vanished, and its name may have another address.
                 self.admin.lock().await.take();
@@ -84,8 +81,8 @@ impl Place {
         };
         let answer = asked.await;
         self.problem.replace(answer.as_ref().err().cloned());
-        let (NodeReport { status, condition }, members) = answer.ok()?;
-        Some(Answer { report: status, condition, members })
+        let (report, members) = answer.ok()?;
+        Some(Answer { report, members })
     }
 
     /// Returns a connection for admin requests.
@@ -94,7 +91,7 @@ impl Place {
         if let Some(client) = admin.as_ref().filter(|client| !client.is_closed()) {
             return Ok(client.clone());
         }
-        let RemoteOptions { tls, login, exec, .. } = &*self.options;
+        let RemoteOptions { tls, login, .. } = &*self.options;
         let connected = async {
             let trying = |address: &Address| drop(self.address.replace(Some(address.clone())));
             let socket = dial(&self.endpoint.place(), tls.as_ref(), trying).await;
@@ -102,12 +99,8 @@ impl Place {
             NodeClient::over_client_port("the node".to_owned(), socket, login.as_ref()).await
         };
         let late = |_| format!("no answer within {CONNECT_TIMEOUT:?}");
-        let client = match timeout(CONNECT_TIMEOUT, connected).await.map_err(late)?? {
-            Some(client) => Rc::new(client),
-            None if exec.is_some() => self.control().await?,
-            None => return Err("its version answers this only through --ssh or --exec".to_owned()),
-        };
-        Ok(admin.insert(client).clone())
+        let client = timeout(CONNECT_TIMEOUT, connected).await.map_err(late)??;
+        Ok(admin.insert(Rc::new(client)).clone())
     }
 
     /// Returns a connection to the control socket.

@@ -69,7 +69,7 @@ impl RemotePoller {
 
     /// Takes the members from an answer, unless an earlier one came from a more advanced node.
     pub fn update_members(self: &Rc<Self>, answer: &Answer) {
-        let Answer { report, members, .. } = answer;
+        let Answer { report, members } = answer;
         let ids = [&report.voters, &report.learners, &report.outgoing].into_iter().flatten();
         let ids: BTreeSet<NodeId> = ids.copied().collect();
         if ids.is_empty() || (report.commit_index, report.term) < self.endpoints.newest.get() {
@@ -102,7 +102,7 @@ impl RemotePoller {
     fn add_member(&self, id: NodeId) {
         let record = NodeRecord {
             founder: false,
-            standing: MembershipIntent::Member,
+            intent: MembershipIntent::Member,
             retired: None,
             peer: Address::Tcp(UNKNOWN),
             client: Address::Tcp(UNKNOWN),
@@ -156,7 +156,7 @@ impl RemotePoller {
         self.distributor.exchange_faults(place, id, version).await;
     }
 
-    fn record_addresses(&self, place: &Place, Answer { report, members, .. }: &Answer) {
+    fn record_addresses(&self, place: &Place, Answer { report, members }: &Answer) {
         let Some(client) = place.address.borrow().clone() else { return };
         let member = members.iter().find(|member| member.node == report.node);
         let mut state = self.cluster.state_mut();

@@ -79,7 +79,7 @@ fn ids_are_not_reused_and_nodes_get_the_addresses_of_their_peers() {
     let toml = |state: &StateFile, id| state.node_config(&config, &directory, id).unwrap();
     assert!(toml(&state, NodeId(1)).join.is_empty());
     assert_eq!(state.reserve(&directory, NodeId(0)).unwrap(), NodeId(4));
-    assert_eq!(state.nodes[&NodeId(4)].standing, MembershipIntent::Joining);
+    assert_eq!(state.nodes[&NodeId(4)].intent, MembershipIntent::Joining);
     let join = toml(&state, NodeId(4)).join_addresses();
     assert_eq!(join.into_keys().collect::<Vec<_>>(), [1, 2, 3].map(NodeId));
     assert_eq!(state.check(&config, &directory), Ok(()), "three initial members, as requested");

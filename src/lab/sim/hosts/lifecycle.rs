@@ -158,13 +158,11 @@ impl<C: SimulatedCore> World<C> {
     fn start_node(&mut self, at: usize) -> PropertyResult {
         let Some(log) = &self.hosts[at].log else { return Ok(()) };
         let Identity { cluster, node } = log.identity;
-        let mut config = Config {
-            election_timeout: Duration::from_secs(1)..Duration::from_secs(2),
-            heartbeat_interval: Duration::from_millis(100),
-            keep_entries: 0,
-            bugs: self.bugs,
-            ..Config::new(node, self.random.bits())
-        };
+        let mut config = Config::new(node, self.random.bits());
+        config.election_timeout = Duration::from_secs(1)..Duration::from_secs(2);
+        config.heartbeat_interval = Duration::from_millis(100);
+        config.keep_entries = 0;
+        config.bugs = self.bugs;
         if self.bugs.is(HostBug::OneChunkInFlight) {
             config.max_in_flight_bytes = config.snapshot_chunk_bytes;
         }

@@ -355,11 +355,6 @@ pub trait SimulatedCore: Consensus {
     /// Describes a message in one line.
     fn describe(message: &Self::Message) -> String;
 
-    /// Describes a message that a node passes to its own core.
-    fn describe_hint(message: &Self::Message) -> String {
-        Self::describe(message)
-    }
-
     /// Returns true if a message belongs in a trace. Routine messages do not.
     fn is_notable(message: &Self::Message) -> bool;
 

@@ -87,7 +87,7 @@ fn a_replica_votes_only_for_commands_that_it_has_checked() {
 fn a_replica_believes_nothing_that_it_cannot_verify() {
     let (ticket, request) = (RequestId(1), Request::Write { command: command(harmless()) });
     let forward =
-        PeerMessage::Relay { ticket, term: Term(2), request, timeout: TIMEOUT, trace: None };
+        PeerMessage::Forward { ticket, term: Term(2), request, timeout: TIMEOUT, trace: None };
     for (has_keys, event, reason) in [
         (false, proposal(harmless()), "no keys"),
         (true, Event::Peer { from: PEER, message: forward }, "forwards"),

@@ -98,7 +98,7 @@ fn forwards() -> Vec<(Sample, Sample)> {
     vec![
         (
             PeerMessage::ForwardQuestion { ticket, term },
-            PeerMessage::Relay { ticket: QUESTION, term, request, timeout, trace: None },
+            PeerMessage::Forward { ticket: QUESTION, term, request, timeout, trace: None },
         ),
         (
             PeerMessage::ForwardUnknown { ticket, why: "restarted".into(), applied },

@@ -98,7 +98,7 @@ fn messages() -> Vec<PeerMessage<Message>> {
     let response = Response::Answer(Bytes::from("a"));
     let entry = Entry { term, index: at, payload: Payload::Noop };
     let others = [
-        PeerMessage::Relay { ticket: RequestId(5), term, request, timeout, trace: None },
+        PeerMessage::Forward { ticket: RequestId(5), term, request, timeout, trace: None },
         PeerMessage::ForwardReply { ticket: RequestId(5), response, applied: Some((term, at)) },
         PeerMessage::ForwardQuestion { ticket: RequestId(5), term },
         PeerMessage::ForwardUnknown { ticket: RequestId(5), why: "w".into(), applied: None },

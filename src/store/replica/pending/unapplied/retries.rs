@@ -116,7 +116,7 @@ impl Group {
 
 /// Delivers only requests to the leader.
 fn only_requests(_: NodeId, message: &PeerMessage<Message>) -> bool {
-    matches!(message, PeerMessage::Relay { .. } | PeerMessage::ForwardQuestion { .. })
+    matches!(message, PeerMessage::Forward { .. } | PeerMessage::ForwardQuestion { .. })
 }
 
 #[test]
