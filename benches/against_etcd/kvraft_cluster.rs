@@ -233,7 +233,7 @@ impl KvraftCluster {
     async fn client(&self) -> Result<Client> {
         let status = self.status().await?;
         let endpoints: Vec<Address> = status.nodes.into_iter().map(|node| node.client).collect();
-        let options = Options { timeout: Duration::from_secs(10), ..Options::default() };
+        let options = Options::default().with_timeout(Duration::from_secs(10));
         let client = Client::connect_with_tls(&endpoints, options, network::credentials()).await?;
         client.set_login(users::login());
         Ok(client)

@@ -269,25 +269,26 @@ pub fn format_value(value: &Option<Bytes>) -> String {
 pub const NO_ORDER: &str = "No order of these operations, each taking effect between its call and \
                             its response, explains the responses.";
 
-/// Returns the reason why the operations on one key contradict each other.
+/// Returns the reason why the operations on one key contradict each other, if there is a
+/// more specific one than [`NO_ORDER`].
 pub fn violation_reason(
     history: &History,
     key: usize,
     property: Property,
     part: &[IndexedOperation],
-) -> String {
+) -> Option<String> {
     match (property, part) {
-        (Property::Durability, _) => {
-            "An acknowledged write is missing from a later read and never \
-                                      appears again: it is lost."
-                .to_owned()
-        }
-        (Property::Locks, [_, _, ..]) if are_two_holders(history, part) => format!(
+        (Property::Durability, _) => Some(
+            "An acknowledged write is missing from a later read and never appears again: it is \
+             lost."
+                .to_owned(),
+        ),
+        (Property::Locks, [_, _, ..]) if are_two_holders(history, part) => Some(format!(
             "In every order of these operations, two clients hold the lock {} at the same time.",
             history.keys[key]
-        ),
-        (_, [only]) => single_operation_reason(history, key, only),
-        _ => NO_ORDER.to_owned(),
+        )),
+        (_, [only]) => Some(single_operation_reason(history, key, only)),
+        _ => None,
     }
 }
 

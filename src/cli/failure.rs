@@ -77,6 +77,8 @@ pub enum Cause {
     SilentSupervisor,
     /// A node, or the whole cluster, is not in the state that the command needs.
     Unready,
+    /// The endpoints belong to a Byzantine cluster, whose nodes tell clients no status.
+    NodesMayLie,
     /// The failure has its explanation already.
     Explained,
 }

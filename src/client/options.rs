@@ -4,6 +4,7 @@ use std::time::Duration;
 
 /// Options of a client.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub struct Options {
     /// Time limit for a call with all its attempts.
     pub timeout: Duration,

@@ -7,7 +7,6 @@ use kvraft_types::NodeId;
 const LIST: Method = Method::read("/etcdserverpb.Cluster/MemberList");
 const ADD: Method = Method::write("/etcdserverpb.Cluster/MemberAdd");
 const REMOVE: Method = Method::write("/etcdserverpb.Cluster/MemberRemove");
-const UPDATE: Method = Method::write("/etcdserverpb.Cluster/MemberUpdate");
 const PROMOTE: Method = Method::write("/etcdserverpb.Cluster/MemberPromote");
 
 #[doc(hidden)]
@@ -33,13 +32,6 @@ impl Client {
         let request = pb::MemberRemoveRequest { id: id.0 };
         let answer: pb::MemberRemoveResponse = self.call(REMOVE, request).await?;
         Ok(answer.members)
-    }
-
-    pub async fn member_update(
-        &self,
-        request: pb::MemberUpdateRequest,
-    ) -> Result<pb::MemberUpdateResponse, Error> {
-        self.call(UPDATE, request).await
     }
 
     /// Promotes a learner to a voter and returns all members.

@@ -99,6 +99,7 @@ pub use kvraft_types::{LeaseId, Revision};
 
 /// Options of a client.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub struct Options {
     /// Time limit for a call with all its attempts.
     pub timeout: Duration,

@@ -43,6 +43,7 @@ const MIN_BACKOFF: Duration = Duration::from_millis(20);
 
 /// Keys to watch, and the form of the events.
 #[derive(Clone, Debug, Default)]
+#[non_exhaustive]
 pub struct WatchOptions {
     /// Start of the range. With [`range_end`](WatchOptions::range_end), in etcd's notation.
     pub key: Bytes,
@@ -103,7 +104,7 @@ pub type Event = kvraft_schema::pb::mvccpb::Event;
 #[derive(Clone, Debug, PartialEq)]
 pub enum WatchResponse {
     /// The watch is established. It will deliver everything from this revision on.
-    Standing {
+    Created {
         /// First revision that can be delivered.
         from: Revision,
         /// Endpoint that serves the watch, as `host:port`.
@@ -338,7 +339,7 @@ impl Watcher {
         if answer.created {
             self.reconnect.mark_established();
             let from = *self.cursor.next.get_or_insert(Revision(at.0 + 1));
-            self.pending.push_back(WatchResponse::Standing { from, endpoint });
+            self.pending.push_back(WatchResponse::Created { from, endpoint });
             return Ok(());
         }
         if answer.events.is_empty() && !answer.fragment {

@@ -6,6 +6,11 @@ use kvraft_types::NodeId;
 /// Beginning of the error with which a node refuses a caller. Such a request had no effect.
 pub const NOT_ALLOWED: &str = "not allowed: ";
 
+/// Error with which a node of a Byzantine cluster answers a client's request for its status. The
+/// error has no code, so this text is part of the protocol.
+pub const STATUS_PROVES_NOTHING: &str =
+    "the status of a node that may lie proves nothing: use its supervisor";
+
 /// Error of a call to a node or a supervisor.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -22,6 +27,9 @@ pub enum ControlError {
     /// The request was begun but did not finish in time. The text names what is missing.
     #[error("{0}")]
     Unfinished(String),
+    /// The node belongs to a Byzantine cluster, and tells clients no status.
+    #[error("{STATUS_PROVES_NOTHING}")]
+    MayLie,
     /// The connection broke or the other side failed. The outcome is unknown.
     #[error("lost the connection to {who}: {why}")]
     Broken { who: String, why: String },

@@ -12,11 +12,6 @@ use kvraft_types::{LogIndex, NodeId};
 /// for a status.
 const LOST_AFTER_MILLIS: u64 = 2_000;
 
-/// Error with which a node of a Byzantine cluster answers a client's request for its status. The
-/// error has no code, so this text is part of the protocol.
-pub const STATUS_PROVES_NOTHING: &str =
-    "the status of a node that may lie proves nothing: use its supervisor";
-
 /// Judges a cluster whose supervisor knows which nodes lie. A liar follows its peers like any node,
 /// but once others are missing, it alone decides whether a put succeeds.
 pub fn judge_with_faults(status: &ClusterStatus) -> HealthReport {

@@ -46,7 +46,7 @@ pub use admin::{
     read_changes, write_outcome,
 };
 pub use client::{MAX_GRACE, NodeClient, SupervisorClient};
-pub use error::{ControlError, NOT_ALLOWED};
+pub use error::{ControlError, NOT_ALLOWED, STATUS_PROVES_NOTHING};
 pub use event::{Cause, Event, EventKind};
 pub use faults::{EndedFault, HealResult, InjectionResult};
 pub use hold::{HeldNode, IN_FLIGHT_FILE, saved_messages_file};

@@ -198,12 +198,6 @@ pub fn parse_date(text: &str) -> Option<u64> {
     text.parse::<NaiveDate>().ok()?.to_epoch_days().try_into().ok()
 }
 
-/// Returns the number of days from 1970-01-01 to a date; zero for an earlier or invalid month.
-#[deprecated(note = "use `parse_date`, which refuses invalid dates")]
-pub fn unix_days(year: u64, month: u64, day: u64) -> u64 {
-    parse_date(&format!("{year}-{month}-1")).map_or(0, |first| (first + day).saturating_sub(1))
-}
-
 /// Parses a whole number above zero. Commas may separate the thousands.
 pub fn parse_count(text: &str) -> Result<u64, String> {
     let number = text.replace(',', "").parse().ok().filter(|number| *number > 0);

@@ -49,12 +49,14 @@ pub struct Violation {
     pub part: Vec<usize>,
     /// Explanation of that part for readers.
     pub story: Explanation,
+    /// False if the explanation says only that no order of the operations fits.
+    pub is_reason_specific: bool,
 }
 
 impl Violation {
     #[doc(hidden)]
     pub fn new(property: Property, part: Vec<usize>, story: Explanation) -> Violation {
-        Violation { property, part, story }
+        Violation { property, part, story, is_reason_specific: true }
     }
 }
 

@@ -178,7 +178,7 @@ impl SubjectChecker<'_> {
         };
         for (key, indexes) in data() {
             if let Some((part, why)) = revisions::contradiction(self.history, *key, indexes) {
-                return self.violated(Property::Revisions, &whole(part), why.to_owned());
+                return self.violated(Property::Revisions, &whole(part), Some(why.to_owned()));
             }
         }
         let verdict = self.search(steps, go_on);
@@ -191,7 +191,7 @@ impl SubjectChecker<'_> {
             fencing_tokens::contradiction(self.history, *key, indexes)
         });
         match tokens.next() {
-            Some((part, why)) => self.violated(Property::Locks, &whole(part), why),
+            Some((part, why)) => self.violated(Property::Locks, &whole(part), Some(why)),
             None => verdict,
         }
     }
@@ -231,8 +231,7 @@ impl SubjectChecker<'_> {
             SearchVerdict::Undecided => SubjectVerdict::Unknown(UnknownReason::Steps),
             SearchVerdict::Violated { .. } => {
                 let part = if self.should_shrink { shrink(items, go_on) } else { items };
-                let why = crate::explanation::NO_ORDER;
-                self.violated(self.property(&part), &explained_operations(&part), why.to_owned())
+                self.violated(self.property(&part), &explained_operations(&part), None)
             }
         }
     }
@@ -405,8 +404,10 @@ impl SubjectChecker<'_> {
         &self,
         property: Property,
         part: &[ExplainedOperation],
-        why: String,
+        why: Option<String>,
     ) -> SubjectVerdict {
+        let is_reason_specific = why.is_some();
+        let why = why.unwrap_or_else(|| explanation::NO_ORDER.to_owned());
         let names = self.keys.len() > 1;
         let part = &self.with_lease_lifetimes(property, part);
         let (lease, promise) = self.lease_promise(part).unzip();
@@ -424,7 +425,7 @@ impl SubjectChecker<'_> {
         let mut part: Vec<usize> = part.iter().map(|explained| explained.place).collect();
         part.retain(|index| *index < count);
         part.dedup();
-        SubjectVerdict::Violated(Box::new(Violation { property, part, story }))
+        SubjectVerdict::Violated(Box::new(Violation { property, part, story, is_reason_specific }))
     }
 }
 

@@ -1,6 +1,6 @@
 //! Exit codes and next steps for the errors of a cluster's handle.
 
-use super::{Exit, Failure, see_real_etcd};
+use super::{Cause, Exit, Failure, see_real_etcd};
 use kvraft_advice::{Advice, Command, Kvctl};
 use kvraft_handle::HandleError;
 use kvraft_handle::error::{EngineError, SchemeError};
@@ -39,6 +39,9 @@ impl From<HandleError> for Failure {
                 Failure::new(Exit::NoQuorum, message).with_relayed_refusal().next(
                     "a host that waits for the others says why in its log, and at :2381/ready",
                 )
+            }
+            HandleError::Attach(AttachError::MayLie) => {
+                Failure::new(Exit::NoQuorum, message).caused_by(Cause::NodesMayLie)
             }
             HandleError::Attach(_) => Failure::failed(message).with_relayed_refusal(),
             HandleError::WriteInto { .. } | HandleError::Thread(_) => Failure::failed(message),

@@ -90,10 +90,10 @@ async fn run(global: &Global, command: Watch) -> CommandResult {
         match response {
             Ok(WatchResponse::Events { events, .. }) => print(global, &command, events)?,
             Ok(WatchResponse::Progress(revision)) => progress(global, &command, revision)?,
-            Ok(WatchResponse::Standing { from, endpoint }) if std::mem::take(&mut interrupted) => {
+            Ok(WatchResponse::Created { from, endpoint }) if std::mem::take(&mut interrupted) => {
                 output::note(format!("resumed at {endpoint} from revision {from}"));
             }
-            Ok(WatchResponse::Standing { .. }) => {}
+            Ok(WatchResponse::Created { .. }) => {}
             Ok(WatchResponse::Interrupted { endpoint, why }) => {
                 interrupted = true;
                 output::warn(format!("lost the connection to {endpoint}: {why}; trying another"));

@@ -140,7 +140,8 @@ fn credentials(
 /// does not answer stays, because the variables may be meant for a cluster that is still starting.
 async fn without_learners(endpoints: Vec<String>, tls: Option<&Credentials>) -> Vec<String> {
     let is_learner = async |endpoint: &String| {
-        let options = Options { timeout: STATUS_TIMEOUT, attempt_timeout: STATUS_TIMEOUT };
+        let options =
+            Options::default().with_timeout(STATUS_TIMEOUT).with_attempt_timeout(STATUS_TIMEOUT);
         let Ok(client) = Client::with_tls([endpoint], options, tls) else { return false };
         client.status().await.is_ok_and(|status| status.is_learner)
     };

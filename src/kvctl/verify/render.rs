@@ -412,7 +412,7 @@ pub fn junit(
     ] {
         suite.add_property((format!("casualties.{name}"), count.to_string()));
     }
-    for (index, TrialCheck { name, held, detail }) in record.checks.iter().enumerate() {
+    for (index, TrialCheck { name, held, detail, .. }) in record.checks.iter().enumerate() {
         let status = match held {
             ExpectationResult::Yes => TestCaseStatus::success(),
             ExpectationResult::No => {

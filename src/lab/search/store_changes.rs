@@ -57,7 +57,7 @@ pub async fn collect(
                     break format!("findings about leases and watches after {MAX_CHANGES} changes");
                 }
             }
-            Ok(WatchResponse::Standing { .. }) => denials = 0,
+            Ok(WatchResponse::Created { .. }) => denials = 0,
             Ok(_) => {}
             Err(WatchError::Compacted { compacted, .. }) => {
                 record.borrow_mut().lacks_changes = true;

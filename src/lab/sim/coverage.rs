@@ -105,8 +105,6 @@ kinds! {
     WatchOverflowed "queues of watches that overflow",
 }
 
-pub(crate) use CoverageEvent as FurtherEvent;
-
 const KINDS: usize = CoverageEvent::ALL.len();
 
 /// Number of events by kind.
@@ -123,10 +121,6 @@ impl Coverage {
     /// Counts one event.
     pub fn count(&mut self, kind: CoverageEvent) {
         self.add(kind, 1);
-    }
-
-    pub(crate) fn count_further(&mut self, kind: CoverageEvent) {
-        self.count(kind);
     }
 
     /// Counts several events of one kind.
@@ -151,7 +145,7 @@ impl Coverage {
 
     /// Adds the counters of a replica that has crashed, or of one that is running at the end.
     pub fn count_replica(&mut self, counters: &Counters) {
-        self.add(CoverageEvent::Relayed, counters.relayed);
+        self.add(CoverageEvent::Relayed, counters.forwarded);
         self.add(CoverageEvent::Waited, counters.retries_waiting);
         self.add(CoverageEvent::Dropped, counters.dropped_for_space);
         self.add(CoverageEvent::LeaseRenewed, counters.leases_renewed);

@@ -225,11 +225,11 @@ impl<C: SimulatedCore> Simulation<C> {
             SnapshotNotice::Damaged(it) if !may_be_damaged => {
                 Err(unsound(format!("node {id} wrongly reports that {it}")))
             }
-            SnapshotNotice::Rejected { index, why } if why.contains("no space") => {
+            SnapshotNotice::Rejected { index, lacked_space: true, .. } => {
                 self.count_refetch(node_index)?;
                 self.count_rejection(node_index, index)
             }
-            SnapshotNotice::Rejected { index, why } if self.properties.liars.is_empty() => {
+            SnapshotNotice::Rejected { index, why, .. } if self.properties.liars.is_empty() => {
                 let how = format!("node {id} was sent a damaged snapshot of entry {index}: {why}");
                 SNAPSHOT_REPAIR.violated(how)
             }

@@ -11,7 +11,7 @@
 //! delayed. After half of the crashes there is none. A fault of the network also causes wrong ones.
 
 use super::SimulatedCore;
-use super::coverage::FurtherEvent;
+use super::coverage::CoverageEvent;
 use super::properties::PropertyResult;
 use super::simulation::{ScheduledEvent, Simulation};
 use kvraft_chaos::link::{Class, Link, Policy};
@@ -36,7 +36,7 @@ impl<C: SimulatedCore> Simulation<C> {
                 continue;
             }
             let Some(term) = self.lose_connection(index, exited) else { continue };
-            self.coverage.count_further(FurtherEvent::ExitNoticed);
+            self.coverage.count(CoverageEvent::ExitNoticed);
             for at in self.arrivals_under(policy) {
                 self.enqueue(at, ScheduledEvent::ExitHint { node: index, term });
             }
@@ -48,7 +48,7 @@ impl<C: SimulatedCore> Simulation<C> {
         let (leader, mut random) = (self.leader(), Random::from_seed(self.digest));
         for index in (0..self.nodes.len()).filter(|_| random.chance(0.3)) {
             let Some(term) = self.lose_connection(index, leader) else { continue };
-            self.coverage.count_further(FurtherEvent::ConnectionReset);
+            self.coverage.count(CoverageEvent::ConnectionReset);
             self.enqueue(self.now, ScheduledEvent::ExitHint { node: index, term });
         }
     }

@@ -14,6 +14,9 @@ pub struct TrialCheck {
     pub held: ExpectationResult,
     /// Observation that shows it.
     pub detail: String,
+    /// True if the condition held until the trial's last request, a transaction that fails.
+    #[serde(skip)]
+    pub follows_failed_transaction: bool,
 }
 
 impl TrialCheck {
@@ -23,7 +26,7 @@ impl TrialCheck {
             Err(Unmet::Broken(why)) => (ExpectationResult::No, why),
             Err(Unmet::Unseen(why)) => (ExpectationResult::Unknown, why),
         };
-        TrialCheck { name, held, detail }
+        TrialCheck { name, held, detail, follows_failed_transaction: false }
     }
 }
 

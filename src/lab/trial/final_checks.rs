@@ -127,6 +127,7 @@ pub async fn run_final_checks(
         *check = TrialCheck::new(check.name, Err(obstacles::timeout(&check.detail, &seen)));
     }
     let mut compared = compare(supervisor, &connector, &omitted, &interference).await;
+    let mut follows_failed_transaction = false;
     // The transaction below would conceal an earlier difference, or race with other writes: those
     // of another client, or old ones that an obstacle holds back.
     if let Some(objects) = objects
@@ -136,13 +137,15 @@ pub async fn run_final_checks(
         let again = compare(supervisor, &connector, &omitted, &interference);
         compared = match objects.fail_on_compacted_read(again).await {
             Some(Err(Unmet::Broken(how))) => {
-                Err(Unmet::Broken(format!("{AFTER_FAILED_TRANSACTION}, {how}")))
+                follows_failed_transaction = true;
+                Err(Unmet::Broken(format!("after a failed transaction, {how}")))
             }
             Some(again) => again,
             None => compared,
         };
     }
-    checks.expectations.push(TrialCheck::new(EQUAL_REPLICAS, compared.map(|it| it.detail)));
+    let equality = TrialCheck::new(EQUAL_REPLICAS, compared.map(|it| it.detail));
+    checks.expectations.push(TrialCheck { follows_failed_transaction, ..equality });
     checks.expectations.push(match may_lie {
         false => monitor.one_leader_a_term(),
         true => TrialCheck::new(
@@ -364,5 +367,3 @@ async fn read_at(
 
 /// Name of the check for equal replicas.
 pub const EQUAL_REPLICAS: &str = "equal replicas";
-/// Beginning of that check's detail, if the replicas were equal until the trial's last request.
-pub(crate) const AFTER_FAILED_TRANSACTION: &str = "after a failed transaction";

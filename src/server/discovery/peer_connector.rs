@@ -106,7 +106,6 @@ impl PeerConnector {
     }
 
     /// Opens the main connection, and one for urgent messages unless the URL is a Unix socket.
-    #[doc(hidden)]
     pub async fn connect_both(
         &mut self,
         cluster: ClusterId,

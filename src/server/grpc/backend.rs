@@ -58,7 +58,6 @@ pub trait Backend {
     fn leader(&self) -> Option<NodeId>;
 
     /// Counts a call about keys that asked for a leader, and was refused because there is none.
-    #[doc(hidden)]
     fn count_refusal_without_leader(&self, _is_read: bool) {}
 
     fn term(&self) -> Term;
@@ -73,14 +72,12 @@ pub trait Backend {
     fn leases(&self) -> (Revision, Vec<LeaseId>);
 
     /// Same as [`Backend::leases`], for a backend that must ask another thread for their order.
-    #[doc(hidden)]
     fn leases_in_order(&self) -> LocalBoxFuture<'_, (Revision, Vec<LeaseId>)> {
         ready(self.leases()).boxed_local()
     }
 
     /// Brings a backend that answers from a copy up to date. The services call this for each call
     /// and each request of a stream, so no client misses a change that another has been told of.
-    #[doc(hidden)]
     fn refresh(&self) {}
 
     fn identity(&self) -> &Identity;

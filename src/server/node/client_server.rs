@@ -23,7 +23,7 @@ use super::remote_control::{ACCESS_TIMEOUT, RemoteControl, denied};
 use kvraft_access::{Access, AccessError, Action, ConnectionAccess, ThreadAccess};
 use kvraft_codec::CodecError;
 use kvraft_consensus::Lie;
-use kvraft_control::health::STATUS_PROVES_NOTHING;
+use kvraft_control::STATUS_PROVES_NOTHING;
 use kvraft_grpc::watch::Source;
 use kvraft_kv::auth::{AuthError, Requirement};
 use kvraft_kv::limits::RequestLimits;

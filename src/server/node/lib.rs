@@ -60,7 +60,6 @@ pub mod clock;
 mod condition;
 pub mod control_server;
 mod core_choice;
-#[doc(hidden)]
 mod entry;
 mod error;
 pub mod etcd_metrics;

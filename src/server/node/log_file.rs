@@ -54,7 +54,6 @@ impl LogFile {
     }
 
     /// Continues at `path`, unless the file there is this log's own.
-    #[doc(hidden)]
     pub fn reopen(&self, path: &Path) -> Option<io::Result<()>> {
         let mut log = self.inner.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
         log.file.is_lost_at(path).then(|| log.file.reopen(path))

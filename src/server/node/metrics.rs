@@ -53,7 +53,7 @@ metrics! {
             "Elections that this node started and that have ended, by outcome.", &["outcome"]);
         proposals: IntCounterVec = counters("kvraft_proposals_total",
             "Writes proposed on this node, by outcome.", &["outcome"]);
-        relayed: IntCounter = counter("kvraft_requests_relayed_total",
+        forwarded: IntCounter = counter("kvraft_requests_relayed_total",
             "Requests forwarded to a leader.");
         pending: IntGauge = gauge("kvraft_requests_pending", "Requests in flight.");
         applied: IntCounter = counter("kvraft_entries_applied_total",
@@ -303,7 +303,7 @@ impl NodeMetrics {
         set_total(&node.groups, log.groups);
         set_total(&node.persists, log.persists);
         node.missing.set(status.repair.as_ref().map_or(0, |repair| repair.missing as i64));
-        set_total(&node.relayed, counters.relayed);
+        set_total(&node.forwarded, counters.forwarded);
         set_total(&node.applied, counters.entries_applied);
         set_total(&node.dropped_for_space, counters.dropped_for_space);
     }

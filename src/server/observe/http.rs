@@ -188,7 +188,6 @@ impl HttpServer {
     }
 
     /// Also returns the rules for access, which the caller may change while the server runs.
-    #[doc(hidden)]
     pub fn start_changeable(
         address: SocketAddr,
         limits: HttpLimits,

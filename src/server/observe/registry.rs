@@ -11,8 +11,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use prometheus::core::Collector;
 use prometheus::proto::MetricType;
 use prometheus::{
-    Counter, CounterVec, Gauge, GaugeVec, Histogram, HistogramOpts, HistogramVec, IntCounter,
-    IntCounterVec, IntGauge, IntGaugeVec, Opts, TextEncoder,
+    Counter, Gauge, GaugeVec, Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec,
+    IntGauge, IntGaugeVec, Opts, TextEncoder,
 };
 
 use super::histogram_alias::RenamedHistogram;
@@ -109,17 +109,6 @@ impl Registry {
     ) -> Result<IntCounterVec, MetricError> {
         let counters = IntCounterVec::new(Opts::new(name, help), labels);
         add(&self.inner, name, MetricKind::Counter, counters)
-    }
-
-    /// Registers a family of counters with fractional values, such as seconds.
-    #[deprecated(note = "kvraft no longer uses it")]
-    pub fn float_counters(
-        &self,
-        name: &str,
-        help: &str,
-        labels: &[&str],
-    ) -> Result<CounterVec, MetricError> {
-        add(&self.inner, name, MetricKind::Counter, CounterVec::new(Opts::new(name, help), labels))
     }
 
     /// Registers a gauge.

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 pub enum Address {
     /// Unix socket. Its path may exceed the kernel's limit of 107 bytes: see `rpc`.
     Unix(PathBuf),
+    /// IP address and port.
     Tcp(SocketAddr),
 }
 

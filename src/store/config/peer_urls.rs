@@ -32,12 +32,16 @@ pub struct PeerUrl {
     pub place: PeerEndpoint,
 }
 
+/// Place at which a node can be reached.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PeerEndpoint {
+    /// Socket that needs no lookup.
     Address(Address),
     /// Host name, resolved again for each connection.
     Host {
+        /// Name to look up.
         name: String,
+        /// TCP port.
         port: u16,
     },
 }

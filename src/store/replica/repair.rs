@@ -315,8 +315,8 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
             }
             LogEvent::SnapshotWritten { index, bytes } => self.on_chunk_written(index, bytes),
             LogEvent::SnapshotReceived { snapshot } => self.adopt(snapshot),
-            LogEvent::SnapshotRejected { index, why } => {
-                self.notices.push(SnapshotNotice::Rejected { index, why });
+            LogEvent::SnapshotRejected { index, why, lacked_space } => {
+                self.notices.push(SnapshotNotice::Rejected { index, why, lacked_space });
                 match self.options.consensus.bugs.is(RepairBug::RejectedSnapshotRefetched) {
                     true => self.fetch.over(),
                     false => self.fetch.rejected(),

@@ -251,7 +251,7 @@ impl Router {
         self.forwards.receiver = Some(to);
         match self.forwards.large_writes.begin(cx, (id, &request), to, timeout) {
             Some(timeout) => {
-                cx.counters.relayed += 1;
+                cx.counters.forwarded += 1;
                 cx.send(to, PeerMessage::Forward { ticket: id, term, request, timeout, trace });
             }
             None => cx.counters.retries_waiting += 1,

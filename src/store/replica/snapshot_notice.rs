@@ -16,7 +16,7 @@ pub enum SnapshotNotice {
     /// The replica no longer depends on that file.
     Replaced(Replacement),
     /// A received snapshot was invalid, or could not be stored.
-    Rejected { index: LogIndex, why: String },
+    Rejected { index: LogIndex, why: String, lacked_space: bool },
 }
 
 /// Data that takes the place of a damaged snapshot.
@@ -45,7 +45,7 @@ impl fmt::Display for SnapshotNotice {
             SnapshotNotice::Replaced(Replacement::Peers) => {
                 f.write_str("replaced the damaged snapshot with data from other members")
             }
-            SnapshotNotice::Rejected { index, why } => {
+            SnapshotNotice::Rejected { index, why, .. } => {
                 write!(f, "rejected the received snapshot of entry {index}: {why}")
             }
         }

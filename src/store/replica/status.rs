@@ -14,7 +14,7 @@ pub struct Counters {
     /// Writes refused by the core, because it does not lead or is busy.
     pub proposals_refused: u64,
     /// Requests forwarded to a leader.
-    pub relayed: u64,
+    pub forwarded: u64,
     /// Retries that wait for an entry that is already in the log.
     pub retries_waiting: u64,
     /// Entries applied to the state machine.

@@ -115,7 +115,7 @@ pub enum LogEvent {
     /// A received snapshot was verified and is durable under its name.
     SnapshotReceived { snapshot: SnapshotMetadata },
     /// A received snapshot was invalid or there was no space, and its file was deleted.
-    SnapshotRejected { index: LogIndex, why: String },
+    SnapshotRejected { index: LogIndex, why: String, lacked_space: bool },
     /// Chunk of a snapshot file for peer `to`, or `None` if the snapshot is missing or cannot be
     /// read.
     SnapshotBytes { to: NodeId, index: LogIndex, offset: u64, chunk: Option<SnapshotChunk> },

@@ -128,7 +128,8 @@ impl BackgroundQueue {
                     return Ok(None);
                 }
                 (_, DiskErrorKind::NoSpace) => {
-                    self.abort(owner, error.to_string());
+                    let lacked_space = true;
+                    self.give_up(owner, error.to_string(), lacked_space);
                     return Ok(None);
                 }
                 _ => return Err(error.into()),
@@ -146,12 +147,17 @@ impl BackgroundQueue {
 
     /// Gives up the snapshot being taken or received. Reports it after its file was deleted.
     pub fn abort(&mut self, owner: JobOwner, why: String) {
+        let lacked_space = false;
+        self.give_up(owner, why, lacked_space);
+    }
+
+    fn give_up(&mut self, owner: JobOwner, why: String, lacked_space: bool) {
         self.drop_jobs(owner);
         let (file, event) = match owner {
             JobOwner::None => return,
             JobOwner::Taking(_, index) => (TAKING_FILE, LogEvent::SnapshotFailed { index, why }),
             JobOwner::Receiving(_, index) => {
-                (RECEIVING_FILE, LogEvent::SnapshotRejected { index, why })
+                (RECEIVING_FILE, LogEvent::SnapshotRejected { index, why, lacked_space })
             }
         };
         let delete = vec![Operation::Delete { file: file.to_owned() }];

@@ -48,7 +48,7 @@ fn live(seed: u64) -> Result<Totals, String> {
     Ok(Totals {
         acknowledged: world.clients.acknowledged(),
         crashes: world.sim.coverage.of(CoverageEvent::Crash),
-        forwarded: world.total(|counters| counters.relayed),
+        forwarded: world.total(|counters| counters.forwarded),
         snapshots: world.total(|counters| counters.snapshots_taken),
         installed: world.total(|counters| counters.snapshots_installed),
         orders_done: world.orders.values().filter(|o| matches!(o, AdminResult::Done(_))).count()

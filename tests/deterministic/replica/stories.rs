@@ -271,12 +271,12 @@ fn a_follower_serves_linearizable_reads_itself() -> TestResult {
     let mut world = World::new(3, 9)?;
     let leader = world.leader()?;
     world.write(5)?;
-    let forwarded = world.total(|counters| counters.relayed);
+    let forwarded = world.total(|counters| counters.forwarded);
     for id in world.ids() {
         let response = world.ask(id, clients::get())?;
         assert!(matches!(response, Response::Answer(_)), "{leader}: {response:?}");
     }
-    assert_eq!(world.total(|counters| counters.relayed), forwarded);
+    assert_eq!(world.total(|counters| counters.forwarded), forwarded);
     Ok(())
 }
 

@@ -50,7 +50,7 @@ fn slow_disks_make_writes_slow_and_full_ones_refuse_them() {
 
     cluster.inject(disk(NodeSelector::All, DiskFaultPolicy { full: true, ..healthy() })).unwrap();
     let endpoints = cluster.endpoints().unwrap();
-    let options = Options { timeout: Duration::from_millis(700), ..Options::default() };
+    let options = Options::default().with_timeout(Duration::from_millis(700));
     let client = cluster.block_on(Client::connect(&endpoints, options)).unwrap();
     cluster.block_on(client.put("a", "no room")).unwrap_err();
     wait_until("the status shows the full disks", || {

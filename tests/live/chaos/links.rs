@@ -34,7 +34,7 @@ fn client_of(cluster: &Cluster, nodes: &[NodeId], timeout: Duration) -> Client {
     let states = cluster.status().unwrap().nodes;
     let here = states.iter().filter(|state| nodes.contains(&state.node));
     let endpoints: Vec<Address> = here.map(|state| state.client.clone()).collect();
-    let options = Options { timeout, ..Options::default() };
+    let options = Options::default().with_timeout(timeout);
     cluster.block_on(Client::connect(&endpoints, options)).unwrap()
 }
 

@@ -129,7 +129,7 @@ fn a_read_succeeds_if_its_confirmation_takes_longer_than_the_first_attempt() {
     let policy = Policy { delay: Duration::from_millis(300), ..Policy::default() };
     cluster.inject(FaultSpec::Link { links: Links::All, policy }).unwrap();
     let (attempt_timeout, timeout) = (Duration::from_millis(400), Duration::from_secs(60));
-    let options = Options { attempt_timeout, timeout, ..Options::default() };
+    let options = Options::default().with_attempt_timeout(attempt_timeout).with_timeout(timeout);
     let endpoints = cluster.endpoints().unwrap();
     let read = cluster.block_on(async {
         let client = Client::connect(&endpoints, options).await.unwrap();

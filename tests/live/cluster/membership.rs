@@ -35,7 +35,7 @@ impl Load {
         let supervisor = cluster.supervisor().await.unwrap();
         let nodes = supervisor.status().await.unwrap().nodes;
         let endpoints: Vec<_> = nodes.into_iter().map(|node| node.client).collect();
-        let options = Options { timeout: TIMEOUT, ..Options::default() };
+        let options = Options::default().with_timeout(TIMEOUT);
         let client = Client::connect(&endpoints, options).await.unwrap();
         let mut load = Load {
             stop: Rc::default(),

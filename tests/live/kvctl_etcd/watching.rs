@@ -34,7 +34,7 @@ async fn next(watcher: &mut Watcher) -> Result<WatchResponse, WatchError> {
 
 async fn wait_until_established(watcher: &mut Watcher) -> Revision {
     match next(watcher).await.unwrap() {
-        WatchResponse::Standing { from, .. } => from,
+        WatchResponse::Created { from, .. } => from,
         other => panic!("{other:?}"),
     }
 }
@@ -87,7 +87,7 @@ fn reconnects_neither_skip_nor_repeat_events() {
                     }
                 }
                 WatchResponse::Interrupted { .. } => {}
-                WatchResponse::Standing { from, .. } => assert_eq!(from, next_revision),
+                WatchResponse::Created { from, .. } => assert_eq!(from, next_revision),
                 WatchResponse::Progress(revision) => panic!("{revision} was not requested"),
             }
         }
@@ -106,7 +106,7 @@ fn a_watch_fails_over_from_a_stalled_server() {
     block_on(async {
         let mut watcher = client(&[&first.address, &second.address]).watch(everything(None));
         // On a busy machine, the second endpoint may answer sooner than the first.
-        let WatchResponse::Standing { endpoint: used, .. } = next(&mut watcher).await.unwrap()
+        let WatchResponse::Created { endpoint: used, .. } = next(&mut watcher).await.unwrap()
         else {
             panic!("the watch is not established")
         };
@@ -143,7 +143,7 @@ fn a_compaction_during_a_disconnect_is_reported() {
         proxy.open();
         let error = loop {
             match next(&mut watcher).await {
-                Ok(WatchResponse::Interrupted { .. } | WatchResponse::Standing { .. }) => {}
+                Ok(WatchResponse::Interrupted { .. } | WatchResponse::Created { .. }) => {}
                 Ok(other) => panic!("{other:?}"),
                 Err(error) => break error,
             }
@@ -154,7 +154,7 @@ fn a_compaction_during_a_disconnect_is_reported() {
             .watch(WatchOptions::default().with_key("b".into()).with_range_end("a".into()));
         let error = loop {
             match next(&mut empty).await {
-                Ok(WatchResponse::Standing { .. }) => {}
+                Ok(WatchResponse::Created { .. }) => {}
                 Ok(other) => panic!("{other:?}"),
                 Err(error) => break error,
             }

@@ -6,10 +6,9 @@ use super::hosts::{Host, Hosts};
 use super::refusal::with_shell;
 use super::shell::{MissingShell, Shell};
 use crate::Global;
-use crate::failure::{CommandResult, Exit, Failure};
+use crate::failure::{Cause, CommandResult, Exit, Failure};
 use crate::monitor::doctor::{self, DoctorOutput};
 use crate::output::Progress;
-use kvraft_control::health::STATUS_PROVES_NOTHING;
 use kvraft_doctor::{DATA_VARIABLE, DoctorCheck};
 use kvraft_handle::Findings;
 use kvraft_node_files::DataDirectory;
@@ -18,7 +17,7 @@ pub async fn run(global: &Global, hosts: &Hosts, unreachable: Option<Failure>) -
     let shell = Shell::of(global)?;
     let progress = Progress::spinner("running checks");
     let Findings { mut checks, are_hosts_unchecked } = match unreachable {
-        Some(failure) if failure.message.contains(STATUS_PROVES_NOTHING) => {
+        Some(failure) if matches!(failure.cause, Cause::NodesMayLie) => {
             let message =
                 "the nodes of a Byzantine cluster may lie, so their status proves nothing";
             return Err(Failure::usage(message)

@@ -116,8 +116,8 @@ export class Actions {
   forLink(key) {
     const [a, b] = key.split("-").map(Number);
     setAttribute(this.menu, "aria-label", `link between node ${a} and node ${b}`);
-    const breaks = (words, more, name, wish, from = "") =>
-      this.item(words, more, { "data-fault": name, "data-from": from }, () => this.inject(wish));
+    const breaks = (words, more, name, spec, from = "") =>
+      this.item(words, more, { "data-fault": name, "data-from": from }, () => this.inject(spec));
     const faults = this.view.faults.filter((fault) => concernsLink(fault, a, b));
     return [
       title(`link ${a} – ${b}`),
@@ -180,8 +180,8 @@ export class Actions {
     if (answer) notice(`node ${node}: ${action} is under way`, "done");
   }
 
-  async inject(wish, duration = this.duration) {
-    const injection = { wish, by: "console" };
+  async inject(spec, duration = this.duration) {
+    const injection = { wish: spec, by: "console" };
     if (duration !== null) injection.duration_millis = duration;
     const answer = await this.ask("/console/fault", { injection, yes: false });
     if (!answer) return;

@@ -23,7 +23,7 @@ class Page {
     this.rates = new Rates();
     this.data = new DataPanel();
     this.actions = new Actions((node) => this.data.choose(node));
-    this.split = new SplitDialog((wish, duration) => this.actions.inject(wish, duration));
+    this.split = new SplitDialog((spec, duration) => this.actions.inject(spec, duration));
     this.ring = new Ring((about, at) => this.actions.open(about, at));
     this.panels = new Panels((ids) => this.actions.heal(ids));
     this.charts = new Charts();

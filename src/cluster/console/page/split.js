@@ -22,7 +22,7 @@ const dialog = () => /** @type {HTMLDialogElement} */ (byId("split"));
 const button = (id) => /** @type {HTMLButtonElement} */ (byId(id));
 
 export class SplitDialog {
-  /** @param {(wish: object, duration: number | null) => unknown} inject */
+  /** @param {(spec: object, duration: number | null) => unknown} inject */
   constructor(inject) {
     /** @type {View | null} */
     this.view = null;

@@ -54,6 +54,8 @@ pub enum AttachError {
     /// Lists the reason for each endpoint, on lines of their own.
     #[error("no node gave its status:{0}")]
     Unreachable(String),
+    #[error("{}", kvraft_control::ControlError::MayLie)]
+    MayLie,
     #[error("{0}")]
     Failed(String),
 }
@@ -107,6 +109,9 @@ impl Attachment {
         let answers = join_all(given.iter().map(|place| place.ask())).await;
         let reports = || given.iter().zip(&answers).filter_map(|(at, it)| Some((at, it.as_ref()?)));
         let Some((first, Answer { report, .. })) = reports().next() else {
+            if given.iter().any(|place| place.may_lie.get()) {
+                return Err(AttachError::MayLie);
+            }
             let why =
                 |place: &Rc<Place>| format!("\n       {}", place.problem().unwrap_or_default());
             return Err(AttachError::Unreachable(given.iter().map(why).collect()));

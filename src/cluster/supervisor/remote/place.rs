@@ -1,6 +1,6 @@
 //! Connections to one endpoint: to its port for clients, and to its control socket.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::process::Stdio;
@@ -46,6 +46,8 @@ pub struct Place {
     /// Address that was tried last.
     pub address: RefCell<Option<Address>>,
     problem: RefCell<Option<String>>,
+    /// True if the node has last said that it belongs to a Byzantine cluster.
+    pub may_lie: Cell<bool>,
     admin: Mutex<Option<Rc<NodeClient>>>,
     /// Connection to the control socket, and the process that carries it.
     control: Mutex<Option<(Rc<NodeClient>, Child)>>,
@@ -55,8 +57,8 @@ pub struct Place {
 
 impl Place {
     pub fn new(endpoint: Endpoint, options: Rc<RemoteOptions>) -> Place {
-        let (address, problem, admin, control, resending) = Default::default();
-        Place { endpoint, options, address, problem, admin, control, resending }
+        let (address, problem, may_lie, admin, control, resending) = Default::default();
+        Place { endpoint, options, address, problem, may_lie, admin, control, resending }
     }
 
     /// Returns the reason why the last request failed, with the endpoint.
@@ -73,6 +75,7 @@ impl Place {
         let asked = async {
             let client = self.admin().await?;
             let both = futures::try_join!(client.status(STATUS_TIMEOUT), client.members());
+            self.may_lie.set(matches!(both, Err(kvraft_control::ControlError::MayLie)));
             if both.is_err() {
                 // The host may have vanished, and its name may have another address.
                 self.admin.lock().await.take();

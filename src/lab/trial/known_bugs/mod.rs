@@ -27,7 +27,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Serialize;
 
 use super::check::TrialCheck;
-use super::final_checks::{AFTER_FAILED_TRANSACTION, EQUAL_REPLICAS};
 use super::verdict::{TrialRecording, TrialVerdict};
 use kvraft_checker::judge::{Limits, Subject};
 use kvraft_checker::store::{Form, Verdicts};
@@ -145,8 +144,7 @@ pub fn judge(
     let mut matches = BugMatches::default();
     let has_diverged = bugs.values().any(|bug| **bug == FAILED_TRANSACTION);
     for (index, check) in record.checks.iter().enumerate() {
-        let follows_it = check.detail.starts_with(AFTER_FAILED_TRANSACTION);
-        if has_diverged && check.name == EQUAL_REPLICAS && follows_it {
+        if has_diverged && check.follows_failed_transaction {
             matches.of_checks.insert(index, BugMatch::new(&FAILED_TRANSACTION, accepted));
         }
     }

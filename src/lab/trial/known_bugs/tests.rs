@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::check::Unmet;
+use crate::final_checks::EQUAL_REPLICAS;
 use crate::{InjectedFault, Leadership};
 use kvraft_chaos::FaultKind;
 use kvraft_checker::history::Reader;
@@ -98,17 +99,18 @@ fn a_lease_matches_only_after_its_fault_and_only_if_nothing_else_is_wrong() {
 
 #[test]
 fn a_failed_transaction_excuses_only_the_difference_that_it_has_caused() {
-    let of = |build, detail: &str, accepted: &[&'static str]| {
+    let of = |build, follows_failed_transaction, accepted: &[&'static str]| {
         let mut record = record(build, &EARLY_END[..2], &FAILED);
-        record.checks.push(TrialCheck::new(EQUAL_REPLICAS, Err(Unmet::Broken(detail.to_owned()))));
+        let check = TrialCheck::new(EQUAL_REPLICAS, Err(Unmet::Broken("they differ".to_owned())));
+        record.checks.push(TrialCheck { follows_failed_transaction, ..check });
         outcome(&record, accepted)
     };
     let name = "failed-transaction";
     let named = |verdict| (verdict, name.to_owned());
-    let after = AFTER_FAILED_TRANSACTION;
+    let (before, after) = (false, true);
     assert_eq!(of("etcd 3.5.30", after, &[name]), named(TrialVerdict::Valid));
     assert_eq!(of("etcd 3.6.9, etcd 3.7.0", after, &[name]), named(TrialVerdict::Valid));
     assert_eq!(of("etcd 3.5.30", after, &["early-progress"]), named(TrialVerdict::Violation));
-    assert_eq!(of("etcd 3.5.30", "they differed before", &[name]), named(TrialVerdict::Violation));
+    assert_eq!(of("etcd 3.5.30", before, &[name]), named(TrialVerdict::Violation));
     assert_eq!(of("etcd 3.7.0", after, &[name]), (TrialVerdict::Violation, String::new()));
 }

@@ -4,13 +4,13 @@
 //! arrived last is the one that the others rule out.
 
 use kvraft_checker::evidence::stores_value;
-use kvraft_checker::explanation::{NO_ORDER, format_value};
+use kvraft_checker::explanation::format_value;
 use kvraft_checker::history::{Call, Found, History, Operation, Outcome};
 use kvraft_checker::judge::Violation;
 
 /// Returns `None` if the checker's own reason is specific.
 pub(super) fn describe(violation: &Violation, history: &History) -> Option<String> {
-    if !violation.story.why.starts_with(NO_ORDER) {
+    if violation.is_reason_specific {
         return None;
     }
     let part = Vec::from_iter(violation.part.iter().map(|index| &history.operations[*index]));

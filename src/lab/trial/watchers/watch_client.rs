@@ -186,7 +186,7 @@ impl WatchClient {
             *longest = longest.max(silence.as_secs_f64());
         }
         match response {
-            WatchResponse::Standing { from, endpoint } => {
+            WatchResponse::Created { from, endpoint } => {
                 active.is_established = true;
                 let at = |endpoints: &&NodeEndpoints| {
                     self.connector.etcd_endpoint(endpoints).is_some_and(|it| it == endpoint)

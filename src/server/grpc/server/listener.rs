@@ -22,7 +22,6 @@ const GRACEFUL_CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Server {
     /// True if a new client would be turned away.
-    #[doc(hidden)]
     pub fn refuses_connections(&self) -> bool {
         self.connections.is_refusing()
     }
@@ -39,7 +38,6 @@ impl Server {
     }
 
     /// Passes all incoming connections to `serve`, until the server stops.
-    #[doc(hidden)]
     pub async fn serve_by(&self, listener: TcpListener, mut serve: impl FnMut(Accepted)) {
         let max = (self.backends)().max_connections().unwrap_or(self.limits.connections);
         let connections = &self.connections;
@@ -106,7 +104,6 @@ impl Server {
     }
 
     /// Asks all clients to leave, and waits until they have, or for a second.
-    #[doc(hidden)]
     pub async fn dismiss_clients(&self) {
         self.admission.is_stopping.send_replace(true);
         let _ = tokio::time::timeout(GRACEFUL_CLOSE_TIMEOUT, self.clients.closed()).await;

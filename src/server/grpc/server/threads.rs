@@ -17,7 +17,6 @@ use kvraft_access::ThreadAccess;
 use kvraft_net::connection_limit::{Connection, Connections};
 
 /// Parts of a server through which its thread reaches the node.
-#[doc(hidden)]
 pub struct ThreadParts {
     pub backends: Backends,
     pub metrics: RenderMetrics,
@@ -26,13 +25,11 @@ pub struct ThreadParts {
 }
 
 /// Connection that has been admitted, but is not served yet.
-#[doc(hidden)]
 pub struct Accepted {
     pub(super) socket: TcpStream,
     pub(super) connection: Connection,
 }
 
-#[doc(hidden)]
 impl Server {
     /// Returns a function that creates the server of another thread.
     pub fn for_another_thread(&self) -> impl FnOnce(ThreadParts) -> Server + Send + use<> {

@@ -150,7 +150,6 @@ impl Hub {
     }
 
     /// Returns a function that creates the hub of another thread. Both share limits and metrics.
-    #[doc(hidden)]
     pub fn for_another_thread(&self) -> impl FnOnce(Rc<dyn Source>) -> Hub + Send + use<> {
         let options = self.options;
         let budget = Arc::clone(&self.budget);
@@ -159,7 +158,6 @@ impl Hub {
     }
 
     /// Waits until something watches through this hub.
-    #[doc(hidden)]
     pub async fn until_used(&self) {
         while self.feeds.get() == 0 {
             self.opened.notified().await;
@@ -167,7 +165,6 @@ impl Hub {
     }
 
     /// Returns the number of times that the events for a watch have found no room.
-    #[doc(hidden)]
     pub fn overflows(&self) -> u64 {
         lock(&self.totals).overflows
     }
@@ -470,13 +467,5 @@ impl HubState {
         let (groups, bytes) = std::mem::take(&mut self.gathered).finish(budget);
         self.delivery = Some(Delivery { revision, bytes, groups, last_watch: None });
         self.at = (Revision(revision.0 + 1), 0);
-    }
-}
-
-#[doc(hidden)]
-impl Hub {
-    #[deprecated(note = "renamed to `idle`")]
-    pub async fn rests(&self) {
-        self.idle().await
     }
 }

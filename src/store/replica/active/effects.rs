@@ -177,9 +177,9 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
                 self.installer.received = Some(snapshot.clone());
                 self.step(Input::SnapshotReceived { snapshot });
             }
-            LogEvent::SnapshotRejected { index, why } => {
+            LogEvent::SnapshotRejected { index, why, lacked_space } => {
                 cx.counters.snapshots_failed += 1;
-                cx.notices.push(SnapshotNotice::Rejected { index, why });
+                cx.notices.push(SnapshotNotice::Rejected { index, why, lacked_space });
                 self.step(Input::SnapshotRejected { index });
             }
             LogEvent::SnapshotPart { index, at, part, next } => {

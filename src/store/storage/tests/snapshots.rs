@@ -451,8 +451,8 @@ fn a_full_disk_aborts_the_snapshot_but_not_the_log() {
             log.receive_snapshot(LogIndex(20), Term(1), at, chunk);
             match settle(&mut log, now()).unwrap().pop() {
                 Some(LogEvent::SnapshotWritten { bytes, .. }) => at = bytes,
-                Some(LogEvent::SnapshotRejected { why, .. }) => {
-                    assert!(why.contains("no space"), "{why}");
+                Some(LogEvent::SnapshotRejected { why, lacked_space, .. }) => {
+                    assert!(lacked_space, "{why}");
                     rejected = true;
                 }
                 other => panic!("{other:?}"),
