@@ -21,7 +21,6 @@ use kvraft_config::{
 use kvraft_control::MembershipIntent;
 use kvraft_monitoring::{MonitoringAddresses, MonitoringSettings};
 use kvraft_process::Identity;
-use kvraft_process::port_holder::is_taken;
 use kvraft_types::{ClusterId, NodeId};
 
 mod port_allocator;
@@ -302,15 +301,7 @@ impl StateFile {
     }
 
     /// Replaces the ports of metrics, the etcd API and clients that another process took while the
-    /// nodes were down. Returns a message for each. Peer addresses are in the log and never change.
-    pub fn replace_taken_ports(
-        &mut self,
-        is_down: impl Fn(NodeId) -> bool,
-    ) -> Result<Vec<String>, StateError> {
-        Ok(self.replace_ports(is_down, is_taken)?.iter().map(PortChange::to_string).collect())
-    }
-
-    /// Same as [`StateFile::replace_taken_ports`], with another test for a taken port.
+    /// nodes were down. Peer addresses are in the log and never change.
     pub(crate) fn replace_ports(
         &mut self,
         is_down: impl Fn(NodeId) -> bool,

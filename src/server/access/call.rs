@@ -40,10 +40,6 @@ impl Access {
         Access { connection: Rc::clone(connection), caller, meter }
     }
 
-    pub fn caller(&self) -> &Caller {
-        &self.caller
-    }
-
     /// Checks the owner of the connection, and counts the call against the caller's limits.
     pub fn admit(&self, action: Action<'_>) -> Result<(), AccessError> {
         self.connection.check_local_user()?;

@@ -76,5 +76,4 @@ pub use call_metrics::{CODES, CallMetrics, MethodMetrics};
 pub use gateway::MetricsPage;
 pub use maintenance::ETCD_VERSION;
 pub use server::{Accepted, GrpcLimits, NativeServer, Server, ThreadParts};
-pub use server::{with_budget, with_gateway_errors};
 pub use unvectored::Unvectored;

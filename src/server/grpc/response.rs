@@ -10,12 +10,10 @@ use std::task::{Context, Poll, ready};
 use bytes::{Buf, BufMut};
 use futures::stream::{self, BoxStream, Stream, StreamExt};
 use http::{HeaderMap, HeaderValue, header};
-use http_body_util::{BodyStream, StreamBody};
 use hyper::body::Frame;
 use prost::Message;
 use tokio::sync::oneshot;
 use tonic::Status;
-use tonic::body::Body;
 
 use super::admission::CallPermit;
 use super::list_item::{Chunks, ListItem, field_len};
@@ -27,9 +25,6 @@ const FULL_BYTES: usize = 32 << 10;
 
 /// Size at which a chunk is complete. It stays in the CPU's cache until it is written.
 const CHUNK_BYTES: usize = 8 << 10;
-
-/// Size of the copies in a body of plain bytes.
-const COPY_BYTES: usize = 64 << 10;
 
 pub type GrpcResponse = http::Response<ResponseBody>;
 
@@ -224,23 +219,6 @@ impl ResponseBody {
     pub fn into_messages(self) -> BoxStream<'static, Result<Framed, Status>> {
         self.0.unwrap_or_else(|| stream::empty().boxed())
     }
-
-    /// Converts this body to one of plain bytes, which copies a long list piece by piece.
-    pub fn into_copies(self) -> Body {
-        let copies = |frame: Result<Frame<Framed>, Status>| {
-            let mut rest = Some(frame);
-            stream::iter(std::iter::from_fn(move || {
-                let frame = rest.take()?;
-                let copy_front = |mut data: Framed| {
-                    let copy = data.copy_to_bytes(data.remaining.min(COPY_BYTES));
-                    rest = data.has_remaining().then(|| Ok(Frame::data(data)));
-                    copy
-                };
-                Some(frame.map(|frame| frame.map_data(copy_front)))
-            }))
-        };
-        Body::new(StreamBody::new(BodyStream::new(self).flat_map(copies)))
-    }
 }
 
 impl hyper::body::Body for ResponseBody {
@@ -316,7 +294,7 @@ mod tests {
             prop_assert_eq!(framed.remaining(), expected.len());
             let skipped = skipped.min(expected.len());
             framed.advance(skipped);
-            let body = unary(framed).into_body().into_copies().collect().now_or_never().unwrap();
+            let body = unary(framed).into_body().collect().now_or_never().unwrap();
             prop_assert!(body.unwrap().to_bytes() == expected[skipped..]);
         }
     }

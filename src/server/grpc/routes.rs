@@ -174,7 +174,7 @@ async fn route_beyond_keys(
         "etcdserverpb.Maintenance" => {
             Rc::new(Maintenance { backend, kv }).route(method, call).await
         }
-        "etcdserverpb.Watch" => WatchService { backend, access }.answer(method, call).await,
+        "etcdserverpb.Watch" => WatchService { backend, access }.route(method, call).await,
         "etcdserverpb.Auth" => Auth { backend, access }.route(method, call).await,
         "grpc.health.v1.Health" => Health.route(method, call).await,
         "grpc.reflection.v1.ServerReflection" | "grpc.reflection.v1alpha.ServerReflection" => {

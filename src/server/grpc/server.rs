@@ -142,16 +142,6 @@ pub struct Server {
     clients: watch::Sender<()>,
 }
 
-/// Chooses the form of the errors that a server's gateway sends.
-pub fn with_gateway_errors(server: Server, gateway_errors: GatewayErrors) -> Server {
-    Server { gateway_errors, ..server }
-}
-
-/// Makes a server share `budget` with the other parts of its node.
-pub fn with_budget(server: Server, budget: Arc<MemoryBudget>) -> Server {
-    Server { admission: AdmissionControl::new(budget), ..server }
-}
-
 impl Server {
     pub fn new(
         limits: GrpcLimits,
@@ -180,6 +170,16 @@ impl Server {
             gateway_errors: GatewayErrors::default(),
             clients: watch::Sender::default(),
         }
+    }
+
+    /// Chooses the form of the errors that the gateway sends.
+    pub fn with_gateway_errors(self, gateway_errors: GatewayErrors) -> Server {
+        Server { gateway_errors, ..self }
+    }
+
+    /// Makes the server share `budget` with the other parts of its node.
+    pub fn with_budget(self, budget: Arc<MemoryBudget>) -> Server {
+        Server { admission: AdmissionControl::new(budget), ..self }
     }
 
     /// Makes [`Server::serve`] also accept the origins and host names in `policy`.

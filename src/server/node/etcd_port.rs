@@ -12,9 +12,7 @@ use super::in_flight::ConnectionShare;
 use super::node_parts::{AbortOnDrop, LISTEN_TIMEOUT, NodeParts, spawn};
 use super::read_batcher::ReadBatcher;
 use kvraft_config::Address;
-use kvraft_grpc::{
-    self as grpc, Backends, GrpcLimits, Identity, MetricsPage, NativeServer, Server,
-};
+use kvraft_grpc::{Backends, GrpcLimits, Identity, MetricsPage, NativeServer, Server};
 use kvraft_observe::ProbeSource;
 use kvraft_peer::WireFormat;
 use kvraft_rpc::listen_within;
@@ -113,9 +111,9 @@ impl<C: WireFormat, D: Disk + 'static> EtcdPort<'_, C, D> {
 
     fn server(&self, backends: Backends, page: MetricsPage) -> Server {
         let node = self.node;
-        let server = Server::new(GrpcLimits::default(), backends, page, node.calls.clone());
-        let server = grpc::with_budget(server, node.in_flight.budget.clone());
-        grpc::with_gateway_errors(server, node.config.clients.gateway_errors)
+        Server::new(GrpcLimits::default(), backends, page, node.calls.clone())
+            .with_budget(node.in_flight.budget.clone())
+            .with_gateway_errors(node.config.clients.gateway_errors)
             .with_policy(node.security.origin_policy(&node.config))
             .with_native(self.native.clone())
             .with_access(node.access.clone())

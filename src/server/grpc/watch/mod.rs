@@ -74,6 +74,6 @@ mod watcher;
 pub(crate) use event::EventList;
 pub use hub::{Hub, HubOptions, Source, WatchRefusal, with_budget};
 pub use range::KeyRange;
-pub use service::WatchService;
+pub(crate) use service::WatchService;
 pub use subscription::{Changes, Compacted, Subscription};
 pub use totals::HubStats;

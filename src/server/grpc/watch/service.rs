@@ -5,7 +5,6 @@ use std::rc::Rc;
 use bytes::Buf;
 use futures::stream::{LocalBoxStream, SelectAll, StreamExt, repeat, select_all, try_unfold};
 use tokio::sync::mpsc::Permit;
-use tonic::body::Body;
 use tonic::{Code, Status};
 
 use super::range::KeyRange;
@@ -13,7 +12,7 @@ use super::stream::WatchStream;
 use crate::backend::Backend;
 use crate::call::{Call, ClientGone, Replies, TIMEOUT};
 use crate::request_body::RequestBody;
-use crate::response::{Framed, GrpcResponse, ResponseBody};
+use crate::response::{Framed, GrpcResponse};
 use kvraft_access::Access;
 use kvraft_kv::auth::Requirement;
 use kvraft_schema::pb::etcdserverpb as pb;
@@ -26,12 +25,7 @@ pub struct WatchService {
 }
 
 impl WatchService {
-    /// Answers a call with tonic's type of body, which copies the events once more.
-    pub async fn route(self, method: &str, call: Call) -> Option<http::Response<Body>> {
-        Some(self.answer(method, call).await?.map(ResponseBody::into_copies))
-    }
-
-    pub(crate) async fn answer(self, method: &str, call: Call) -> Option<GrpcResponse> {
+    pub(crate) async fn route(self, method: &str, call: Call) -> Option<GrpcResponse> {
         Some(match method {
             "Watch" => {
                 call.stream(async move |incoming, replies| {
