@@ -218,7 +218,12 @@ pub fn check_watches(
                 .collect();
             let story = explanation::explain(history, &[], &lines, true, why);
             let property = Property::Watches;
-            return SubjectVerdict::Violated(Box::new(Violation { property, part, story }));
+            return SubjectVerdict::Violated(Box::new(Violation {
+                property,
+                part,
+                story,
+                is_reason_specific: true,
+            }));
         }
     }
     SubjectVerdict::Valid

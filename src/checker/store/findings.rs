@@ -194,7 +194,10 @@ impl<'a> Finding<'a> {
             story.lines.push(format!("{number}. {text}"));
         }
         part.sort_unstable();
-        (Violation { property: self.rule.property(), part, story }, details)
+        (
+            Violation { property: self.rule.property(), part, story, is_reason_specific: true },
+            details,
+        )
     }
 }
 

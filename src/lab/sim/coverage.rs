@@ -81,7 +81,7 @@ kinds! {
     Repeated "retries found to be applied already",
     Waited "retries that wait for an entry in the log",
     Refused "requests refused",
-    Relayed "requests handed on to a leader",
+    Forwarded "requests handed on to a leader",
     FollowerRead "questions of followers how far to read",
     LogRead "entries read back from the disk",
     SnapshotDamaged "snapshots damaged, cut short or deleted",
@@ -145,7 +145,7 @@ impl Coverage {
 
     /// Adds the counters of a replica that has crashed, or of one that is running at the end.
     pub fn count_replica(&mut self, counters: &Counters) {
-        self.add(CoverageEvent::Relayed, counters.forwarded);
+        self.add(CoverageEvent::Forwarded, counters.forwarded);
         self.add(CoverageEvent::Waited, counters.retries_waiting);
         self.add(CoverageEvent::Dropped, counters.dropped_for_space);
         self.add(CoverageEvent::LeaseRenewed, counters.leases_renewed);

@@ -163,11 +163,6 @@ impl Spool {
     }
 }
 
-/// The released type has this trait. The map removes itself.
-impl Drop for Spool {
-    fn drop(&mut self) {}
-}
-
 /// Makes Btrfs overwrite the file in place instead of writing each change to a new place. The file
 /// must be empty.
 fn overwrite_in_place(file: &File) -> io::Result<()> {
