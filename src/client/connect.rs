@@ -84,12 +84,6 @@ impl Client {
         }
     }
 
-    /// Returns the cluster that was given to [`Client::connect_to_cluster`].
-    #[doc(hidden)]
-    pub fn expected_cluster(&self) -> Option<ClusterId> {
-        self.inner.pool.expected_cluster
-    }
-
     /// Returns the endpoints as they were given, in the order of [`Client::endpoints`].
     #[doc(hidden)]
     pub fn places(&self) -> Vec<PeerEndpoint> {

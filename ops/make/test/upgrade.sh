@@ -51,7 +51,7 @@ cmp -s "$old/kvnode" "$new/kvnode" && die "both versions have the same programs"
 
 say "a cluster of $release"
 install_programs "$old" "$used"
-"$used/kvctl" cluster up -n 3
+"$used/kvctl" cluster up -n 3 --set max_txn_ops=300
 "$used/kvctl" put before "written by $release"
 named_client=$("$used/kvctl" env --client worker -o name)
 
@@ -86,10 +86,13 @@ cat "$place"/verdict-*.txt
 [ "$code" = 0 ] || die "a history was not valid (exit code $code)"
 
 say "the supervisor"
+refusal=$("$new/kvctl" config set max_txn_ops=500 2>&1) && die "the old supervisor got a new key"
+[[ $refusal = *"too old"* ]] || die "$refusal"
 supervisor=$("$new/kvctl" cluster status -o json | sed -n 's/.*"supervisor_pid": \([0-9]*\).*/\1/p')
 kill -9 "$supervisor"
 "$new/kvctl" cluster up
 "$new/kvctl" cluster restart
+"$new/kvctl" config get max_txn_ops | grep -qx 300 || die "the limit of requests.toml is lost"
 [ "$("$new/kvctl" get before)" = "written by $release" ] || die "the first value is missing"
 
 say "the relay"

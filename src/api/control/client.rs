@@ -235,11 +235,6 @@ impl SupervisorClient {
         answer.get_stopped().map_err(&malformed)?.iter().map(Stopped::read).collect()
     }
 
-    /// True if the connection is closed.
-    pub fn is_closed(&self) -> bool {
-        self.channel.connection.is_closed()
-    }
-
     /// Carries out `order` and returns the resulting status. Programs that should run respond by
     /// then, or the status names a problem.
     pub async fn ops(&self, order: &MonitoringRequest) -> Result<MonitoringStatus, ControlError> {

@@ -386,19 +386,10 @@ impl Future for ConnectionDriver {
     }
 }
 
-/// Serves `bootstrap` over `stream`. The future drives the connection and completes when it ends,
-/// with an error if the other side sent invalid Cap'n Proto. Answers in progress are dropped with
-/// the future.
+/// Serves `bootstrap` over `stream`, and counts the connection's messages in `memory`. The future
+/// drives the connection and completes when it ends, with an error if the other side sent invalid
+/// Cap'n Proto. Answers in progress are dropped with the future.
 pub fn serve(
-    stream: impl Into<Socket>,
-    bootstrap: capnp::capability::Client,
-    limits: Limits,
-) -> ConnectionDriver {
-    serve_within(stream.into(), bootstrap, limits, None)
-}
-
-/// Same as [`serve`], and counts the connection's messages in `memory`.
-pub fn serve_within(
     stream: Socket,
     bootstrap: capnp::capability::Client,
     limits: Limits,

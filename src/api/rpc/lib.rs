@@ -43,7 +43,7 @@ mod unix;
 mod until_idle;
 
 pub use client_memory::ConnectionMemory;
-pub use connection::{Connection, ConnectionDriver, Limits, open_counting, serve, serve_within};
+pub use connection::{Connection, ConnectionDriver, Limits, open_counting, serve};
 pub use dial::{dial, resolve};
 pub use kept_socket::KeptSocket;
 pub use server::{Server, ServerCounters, ServerOptions, run_server};

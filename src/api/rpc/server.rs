@@ -8,7 +8,7 @@ use futures::future::OptionFuture;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 use tokio::task::{JoinError, JoinSet};
 
-use super::{ConnectionMemory, Limits, Listener, Socket, Stream, serve_within};
+use super::{ConnectionMemory, Limits, Listener, Socket, Stream, serve};
 use kvraft_config::Address;
 use kvraft_net::connection_limit::{Connection, Connections};
 use kvraft_net::local_users::LocalUsers;
@@ -165,7 +165,7 @@ impl Server {
                 }
                 let remote = client.certificate.clone();
                 let (capability, memory) = bootstrap(client);
-                let served = serve_within(socket, capability, self.options.limits, memory);
+                let served = serve(socket, capability, self.options.limits, memory);
                 connections.spawn_local(async move {
                     tokio::select! {
                         ended = served.with_slot(Rc::clone(&slot)) => TaskEnd::Closed(ended),

@@ -92,7 +92,7 @@ pub(crate) fn plan<'a>(
     let directory = cluster.existing_directory()?;
     let RecoveryRequest { survivors, keeps_voters, jump } = request;
     if !matches!(cluster.kind, Kind::LocalEtcd) {
-        let planned = recover::plan_and_compare(&directory, survivors, *keeps_voters);
+        let planned = recover::plan(&directory, survivors, *keeps_voters);
         let (recovery, comparison) = planned.map_err(|error| failed(cluster, error))?;
         let recovery = recover::with_jump(recovery, *jump);
         let proposal = Proposal::of_whole_log(recovery.plan.clone(), comparison);

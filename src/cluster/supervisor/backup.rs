@@ -199,12 +199,7 @@ fn read(
     }
 }
 
-/// Reads and checks the whole file at `path`, and returns its description.
-pub fn inspect(path: &Path) -> Result<BackupInfo, BackupError> {
-    load(path).map(|(info, _)| info)
-}
-
-/// Like [`inspect`], but also returns the state.
+/// Reads and checks the whole file at `path`, and returns its description and its state.
 pub fn load(path: &Path) -> Result<(BackupInfo, StateMachine), BackupError> {
     let damaged = |what: String| BackupError::Damaged { path: path.to_owned(), what };
     let mut check = SnapshotVerifier::default();
@@ -240,24 +235,6 @@ pub fn load(path: &Path) -> Result<(BackupInfo, StateMachine), BackupError> {
         state_hash: format!("{:032x}", machine.state_hash()),
     };
     Ok((info, machine))
-}
-
-/// Creates the cluster that `config` describes from the snapshot at `path`, without starting it.
-/// `progress` receives progress messages.
-pub fn restore(
-    home: &Home,
-    config: &ClusterConfig,
-    path: &Path,
-    progress: &mut dyn FnMut(String),
-) -> Result<BackupInfo, BackupError> {
-    check_destination(home, config)?;
-    progress("reading and checking the snapshot".to_owned());
-    let (info, machine) = load(path)?;
-    create_cluster(home, config, &EngineSettings::default(), &mut |node| {
-        progress(format!("writing the log of node {}", node.id));
-        node.write_log(&machine, info.term)
-    })?;
-    Ok(info)
 }
 
 /// Checks that the cluster that `config` describes can be created.
@@ -447,15 +424,8 @@ fn seed_log(
     Ok(())
 }
 
-/// Creates the `log` of a standalone node from the snapshot at `path`. The node is the only voter
-/// of a new cluster, at `host`. The log must not exist, or be empty.
-pub fn restore_host(log: &Path, host: &HostPort, path: &Path) -> Result<BackupInfo, BackupError> {
-    let (info, machine) = load(path)?;
-    let record = GenerationRecord::restored(info.cluster, machine.state_hash());
-    create_host(log, host, &machine, &record, info.term).map(|()| info)
-}
-
-/// Same as [`restore_host`], for a state whose origin `record` describes.
+/// Creates the `log` of a standalone node from a state whose origin `record` describes. The node is
+/// the only voter of a new cluster, at `host`. The log must not exist, or be empty.
 pub fn create_host(
     log: &Path,
     host: &HostPort,

@@ -153,19 +153,10 @@ pub struct Recovery {
 }
 
 /// Inspects the survivors in `from` and plans the recovery without changing anything. With `keep`,
-/// all survivors become voters, not only the most advanced one. Refuses if another log in the
-/// directory has writes that may have been acknowledged, and that the recovery would lose.
+/// all survivors become voters, not only the most advanced one. The comparison says whether another
+/// log in the directory has writes that may have been acknowledged, and that the recovery would
+/// lose.
 pub fn plan(
-    directory: &ClusterDirectory,
-    from: &BTreeSet<NodeId>,
-    keep: bool,
-) -> Result<Recovery, RecoverError> {
-    let (recovery, comparison) = plan_and_compare(directory, from, keep)?;
-    comparison.objection(recovery.plan.chosen).map_or(Ok(recovery), refused)
-}
-
-/// Same as [`plan`], but leaves the decision about newer logs to the caller.
-pub fn plan_and_compare(
     directory: &ClusterDirectory,
     from: &BTreeSet<NodeId>,
     keep: bool,

@@ -85,11 +85,6 @@ const PHRASES: &[(&str, ExpectationKind)] = &[
     ("the verdict holds", ExpectationKind::Verdict),
 ];
 
-/// Returns all phrases for expectations.
-pub fn phrases() -> impl Iterator<Item = &'static str> {
-    PHRASES.iter().map(|(phrase, _)| *phrase)
-}
-
 /// Parses an expectation.
 pub fn parse(text: SpannedText<'_>) -> Result<Expectation, Diagnostic> {
     let (kind, arguments) = phrase(text, "expectation", PHRASES)?;

@@ -161,11 +161,7 @@ impl<C: SimulatedCore> Node<C> {
     }
 
     /// Starts the replica from its disk, with a new clock.
-    pub fn open(&mut self, now: Instant, setting: &RunSettings) -> Result<OpenReport, LogError> {
-        self.open_with(now, setting, None)
-    }
-
-    pub(crate) fn open_with(
+    pub(crate) fn open(
         &mut self,
         now: Instant,
         setting: &RunSettings,

@@ -29,7 +29,7 @@ impl<C: SimulatedCore> Simulation<C> {
         }
         let id = node.id;
         node.committed_at_start = self.properties.committed();
-        let opened = node.open_with(now, setting, self.script.as_ref());
+        let opened = node.open(now, setting, self.script.as_ref());
         if let Some(replica) = &mut node.replica {
             replica.set_signer(C::signer(&self.schedule, id));
         }

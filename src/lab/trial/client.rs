@@ -22,22 +22,14 @@ use super::planned_operation::PlannedOperation;
 use super::recorder::native::RecordedClient;
 use super::workload::WorkloadReads;
 use kvraft_checker::history::{Call, Found, Outcome};
-use kvraft_client::{CasResponse, Client, ClientError};
+use kvraft_client::{CasResponse, ClientError};
 use kvraft_types::Revision;
 
 /// Maximum number of swaps for one append. If other clients win all of them, the append fails.
 const MAX_SWAP_ATTEMPTS: usize = 8;
 
 /// Performs the operation.
-pub async fn perform(
-    client: &Client,
-    planned: &PlannedOperation,
-    reads: WorkloadReads,
-) -> OperationEnd {
-    perform_recorded(RecordedClient { client, recorder: None }, planned, reads).await
-}
-
-pub(crate) async fn perform_recorded(
+pub(crate) async fn perform(
     client: RecordedClient<'_>,
     planned: &PlannedOperation,
     reads: WorkloadReads,

@@ -126,7 +126,7 @@ impl NodeClients {
         match (self.native.as_ref().filter(|_| !planned.kind.needs_etcd_api()), &self.etcd) {
             (Some(client), _) => {
                 let recorder = self.recorder.as_deref().map(|recorder| (recorder, self.node));
-                client::perform_recorded(RecordedClient { client, recorder }, planned, reads).await
+                client::perform(RecordedClient { client, recorder }, planned, reads).await
             }
             (None, Some(etcd)) => {
                 let mut ended = etcd::perform(etcd, planned, reads).await;

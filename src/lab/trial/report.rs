@@ -97,17 +97,8 @@ struct ReportedViolation<'a> {
     known_bug: Option<&'a BugMatch>,
 }
 
-/// Returns the whole page. `path` is the location of the history.
-pub fn html(
-    record: &TrialRecording,
-    judgement: &TrialResult,
-    statistics: &Statistics,
-    path: &str,
-) -> String {
-    page(record, judgement, &BugMatches::default(), &BTreeMap::new(), statistics, path)
-}
-
-/// Same as [`html`], but names the known bugs, and draws the requests in `details`.
+/// Returns the whole page, which names the known bugs and draws the requests in `details`. `path`
+/// is the location of the history.
 pub(crate) fn page(
     record: &TrialRecording,
     judgement: &TrialResult,

@@ -5,8 +5,7 @@ use std::time::Duration;
 use super::disruptions::Disruptions;
 use super::exposure::missed_faults;
 use super::history_writer::RecordedHistory;
-use super::report::html;
-use super::verdict::ClusterDescription;
+use super::verdict::{ClusterDescription, TrialResult};
 use super::{
     InjectedFault, Leadership, Statistics, TrialCheck, TrialRecording, TrialVerdict, Workload,
 };
@@ -93,10 +92,21 @@ fn injected_fault(begun: u64, ended: u64, refused: Option<&str>) -> InjectedFaul
     }
 }
 
+fn judge(record: &TrialRecording, limits: Limits<'_>) -> TrialResult {
+    let subjects = kvraft_checker::check_history(record.history(), limits).subjects;
+    let verdict = record.verdict(&subjects, &record.checks);
+    TrialResult { subjects, verdict }
+}
+
+fn html(record: &TrialRecording, result: &TrialResult, statistics: &Statistics) -> String {
+    let (bugs, details) = Default::default();
+    super::report::page(record, result, &bugs, &details, statistics, "/h.jsonl")
+}
+
 fn page(record: &TrialRecording) -> (TrialVerdict, String) {
-    let judgement = record.judge(Limits { steps: 1_000_000, go_on: &mut |_| true });
+    let judgement = judge(record, Limits { steps: 1_000_000, go_on: &mut |_| true });
     let statistics = Statistics::of(record);
-    (judgement.verdict, html(record, &judgement, &statistics, "/h.jsonl"))
+    (judgement.verdict, html(record, &judgement, &statistics))
 }
 
 #[test]
@@ -190,9 +200,9 @@ fn the_report_samples_a_large_history_and_says_so() {
     let mut record = record(&generate(&plan));
     record.injected_faults = vec![injected_fault(1, 2, None)];
     let statistics = Statistics::of(&record);
-    let judgement = record.judge(Limits { steps: 0, go_on: &mut |_| false });
+    let judgement = judge(&record, Limits { steps: 0, go_on: &mut |_| false });
     assert_eq!(judgement.verdict, TrialVerdict::Unknown);
-    let page = html(&record, &judgement, &statistics, "/h.jsonl");
+    let page = html(&record, &judgement, &statistics);
     assert!(page.contains("\"count\":100000") && page.contains("of the rest, one in "));
     assert!(page.contains("pause \\u003cleader>"));
     assert!(page.len() < 3_000_000, "{}", page.len());

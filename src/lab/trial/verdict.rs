@@ -14,10 +14,9 @@ use super::leader_monitor::Leadership;
 use super::rare_states::RareState;
 use super::watchers::WatchObservations;
 use super::workload::Workload;
-use kvraft_checker::check_history;
 use kvraft_checker::evidence::has_acknowledged_write;
 use kvraft_checker::history::History;
-use kvraft_checker::judge::{Limits, Subject, SubjectVerdict};
+use kvraft_checker::judge::{Subject, SubjectVerdict};
 use kvraft_config::etcd::Version;
 use kvraft_control::{ClusterStatus, NodeState};
 use kvraft_scenario::ExpectationResult;
@@ -99,14 +98,6 @@ pub struct TrialRecording {
 impl TrialRecording {
     pub fn history(&self) -> &History {
         &self.recording.history
-    }
-
-    /// Checks the history for contradictions. This takes a while, so it must not run on an event
-    /// loop.
-    pub fn judge(&self, limits: Limits<'_>) -> TrialResult {
-        let subjects = check_history(self.history(), limits).subjects;
-        let verdict = self.verdict(&subjects, &self.checks);
-        TrialResult { subjects, verdict }
     }
 
     /// Returns the verdict on the subjects and checks that count.

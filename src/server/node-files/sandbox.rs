@@ -68,13 +68,9 @@ fn is_turned_off() -> bool {
     std::env::var_os(SANDBOX_VARIABLE).is_some_and(|value| value == "off")
 }
 
-/// Restricts the calling thread, and the threads that it starts later, and logs the result.
-pub fn enter(config: &NodeConfig) {
-    enter_with(config, &[]);
-}
-
-/// Same as [`enter`], but the paths in `readable` stay readable too.
-pub fn enter_with(config: &NodeConfig, readable: &[PathBuf]) {
+/// Restricts the calling thread, and the threads that it starts later, and logs the result. The
+/// paths in `readable` stay readable too.
+pub fn enter(config: &NodeConfig, readable: &[PathBuf]) {
     let result = match is_turned_off() {
         true => Ok(SandboxSupport::TurnedOff),
         false => restrict(config, readable),

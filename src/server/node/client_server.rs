@@ -105,14 +105,6 @@ fn read_call(request: capnp::Result<request::Reader<'_>>, token: capnp::Result<&
 }
 
 impl ClientServer {
-    /// Returns the capability for one connection.
-    pub fn for_connection(
-        services: Rc<ClientServices>,
-        remote: Remote,
-    ) -> capnp::capability::Client {
-        ClientServer::create(services, remote, None)
-    }
-
     /// Returns the capability for one connection, and the memory that counts its messages.
     pub(crate) fn within_budget(
         services: Rc<ClientServices>,

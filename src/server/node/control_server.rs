@@ -29,12 +29,6 @@ pub struct ControlServer {
 }
 
 impl ControlServer {
-    /// Returns the capability for one connection.
-    pub fn capability(self: &Rc<ControlServer>) -> capnp::capability::Client {
-        let client: schema::Client = capnp_rpc::new_client_from_rc(self.clone());
-        client.client
-    }
-
     async fn submit(&self, request: AdminRequest, timeout: Duration) -> AdminResult {
         let result = self.operators.submit(request.clone(), timeout).await;
         self.metrics.ended(&request, &result);

@@ -36,7 +36,7 @@ pub fn run(config: NodeConfig, options: RunOptions) -> Result<(), NodeError> {
         "kvnode {VERSION} is starting"
     );
     // The log must be open by now, and no other thread may have started.
-    sandbox::enter(&config);
+    sandbox::enter(&config, &[]);
     if let Some(error) = config.lease_clock_error_millis {
         tracing::info!("lease reads are enabled; clocks may differ by at most {error} ms");
     }

@@ -78,11 +78,6 @@ impl<C: WireFormat> PeerServer<C> {
         }
     }
 
-    /// Returns the capability for one connection.
-    pub fn capability(self: &Rc<PeerServer<C>>) -> capnp::capability::Client {
-        self.capability_for(None)
-    }
-
     /// Returns the capability for a connection whose client may have presented a certificate.
     pub fn capability_for(
         self: &Rc<PeerServer<C>>,

@@ -255,11 +255,6 @@ impl<C: WireFormat> Peers<C> {
     }
 
     /// Replaces all injected faults on the links.
-    pub fn set_policies(&mut self, now: Instant, policies: BTreeMap<NodeId, Policy>) {
-        self.set_faults(now, policies.into_iter().map(|(to, it)| (to, vec![it])).collect());
-    }
-
-    /// Same as [`Peers::set_policies`], with any number of faults on each link.
     pub(crate) fn set_faults(&mut self, now: Instant, policies: BTreeMap<NodeId, Vec<Policy>>) {
         self.policies = policies;
         for (to, peer) in &mut self.peers {

@@ -215,7 +215,7 @@ fn native_server(services: Rc<ClientServices>) -> NativeServer {
             let (server, memory) = ClientServer::within_budget(services, stream.other_end());
             let socket = Socket::after(preface, stream);
             // An error concerns only this client.
-            let _ = rpc::serve_within(socket, server, Limits::default(), memory).await;
+            let _ = rpc::serve(socket, server, Limits::default(), memory).await;
         })
     })
 }

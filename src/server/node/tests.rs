@@ -88,7 +88,7 @@ impl peer_capnp::peer::Server for Peer {
 fn answer(stream: Stream, peer: &Rc<Peer>) -> JoinHandle<Result<(), capnp::Error>> {
     let client: peer_capnp::peer::Client = capnp_rpc::new_client_from_rc(peer.clone());
     let limits = super::sender::PEER_LIMITS;
-    tokio::task::spawn_local(kvraft_rpc::serve(stream, client.client, limits))
+    tokio::task::spawn_local(kvraft_rpc::serve(stream.into(), client.client, limits, None))
 }
 
 async fn until(mut condition: impl FnMut() -> bool) {
@@ -238,15 +238,15 @@ fn nothing_passes_a_link_that_is_cut() {
         let peer = Rc::new(Peer::default());
         answer(fixture.listener.accept().await.unwrap(), &peer);
         let now = Instant::from_millis(1000);
-        peers.set_policies(now, [(THEM, Policy::cut())].into());
+        peers.set_faults(now, [(THEM, vec![Policy::cut()])].into());
         peers.send(now, THEM, vote(1));
-        peers.set_policies(now, BTreeMap::new());
+        peers.set_faults(now, BTreeMap::new());
         peers.send(now, THEM, vote(2));
         until(|| !peer.messages.borrow().is_empty()).await;
         assert_eq!(*peer.messages.borrow(), [vote(2)]);
 
         let delay = Policy { delay: Duration::from_millis(50), ..Policy::default() };
-        peers.set_policies(now, [(THEM, delay)].into());
+        peers.set_faults(now, [(THEM, vec![delay])].into());
         peers.send(now, THEM, vote(3));
         let due = peers.next_deadline().expect("a message is delayed");
         assert_eq!(due, now + Duration::from_millis(50));
@@ -274,7 +274,7 @@ fn only_a_reachable_peer_that_ignores_questions_is_reported_as_too_old_and_only_
             answer(fixture.listener.accept().await.unwrap(), &peer);
             until(|| peers.links().all(|(_, link)| link.connected.get())).await;
             if is_cut {
-                peers.set_policies(Instant::default(), [(THEM, Policy::cut())].into());
+                peers.set_faults(Instant::default(), [(THEM, vec![Policy::cut()])].into());
             }
             let mut warnings = 0;
             for second in 1..=30 {
@@ -353,9 +353,9 @@ fn an_unknown_node_is_answered_at_its_announced_address_until_it_is_removed() {
         assert_eq!(peers.links().count(), 0, "reports mention only members");
 
         // The link's faults apply as they do to a member.
-        peers.set_policies(Instant::default(), [(THEM, Policy::cut())].into());
+        peers.set_faults(Instant::default(), [(THEM, vec![Policy::cut()])].into());
         peers.send(Instant::default(), THEM, vote(2));
-        peers.set_policies(Instant::default(), BTreeMap::new());
+        peers.set_faults(Instant::default(), BTreeMap::new());
         peers.send(Instant::default(), THEM, vote(3));
         until(|| *peer.messages.borrow() == [vote(1), vote(3)]).await;
 

@@ -157,25 +157,14 @@ impl HttpServer {
         probe: Rc<dyn ProbeSource>,
         routes: Option<Rc<dyn ExtraRoutes>>,
     ) -> Result<HttpServer, HttpError> {
-        HttpServer::start_with(address, limits, registry, probe, routes, HttpAccess::default())
-    }
-
-    /// Like [`HttpServer::start`], but with other rules for access.
-    pub fn start_with(
-        address: SocketAddr,
-        limits: HttpLimits,
-        registry: Rc<Registry>,
-        probe: Rc<dyn ProbeSource>,
-        routes: Option<Rc<dyn ExtraRoutes>>,
-        access: HttpAccess,
-    ) -> Result<HttpServer, HttpError> {
         if !address.ip().is_loopback() {
             return Err(HttpError::NotLoopback(address));
         }
+        let access = HttpAccess::default();
         HttpServer::start_on_network(address, limits, registry, probe, routes, access)
     }
 
-    /// Like [`HttpServer::start_with`], but `address` may be one that other machines can reach.
+    /// Like [`HttpServer::start`], but with rules for access, and at any address.
     pub fn start_on_network(
         address: SocketAddr,
         limits: HttpLimits,

@@ -108,7 +108,7 @@ impl StateMachine {
         let rights = self.auth.rights(caller, self.options.bugs)?;
         let user = caller.user().filter(|_| self.auth.is_enabled());
         let (store, cluster_info, mut is_retry) = (&mut self.store, &mut self.cluster_info, true);
-        let stored = self.sessions.once_as(index, &stamp, user, || {
+        let stored = self.sessions.once(index, &stamp, user, || {
             is_retry = false;
             let needed = Requirement::Operation(&operation);
             let is_allowed = rights.is_none_or(|rights| rights.include(needed, store));

@@ -184,20 +184,10 @@ impl Sessions {
         self.digest
     }
 
-    /// Calls `apply` if the command at `index` is new, and stores its result. Otherwise returns the
-    /// stored result, or the reason for the refusal.
-    pub fn once(
-        &mut self,
-        index: LogIndex,
-        stamp: &SessionStamp,
-        apply: impl FnOnce() -> Outcome,
-    ) -> Result<Outcome, Refusal> {
-        self.once_as(index, stamp, None, || Some(apply()))?.ok_or(Refusal::StaleSequence)
-    }
-
-    /// Same as [`Sessions::once`] for a command of `user`. An outcome of `None` means that the
+    /// Calls `apply` if the command of `user` at `index` is new, and stores its result. Otherwise
+    /// returns the stored result, or the reason for the refusal. An outcome of `None` means that the
     /// command is denied.
-    pub(super) fn once_as(
+    pub(super) fn once(
         &mut self,
         index: LogIndex,
         stamp: &SessionStamp,

@@ -180,26 +180,6 @@ impl StateMachine {
         self.store.changes((from, 0))
     }
 
-    /// Returns all changes from change number `sub` of `revision` on. A transaction may have made
-    /// more changes than a caller can take at once.
-    pub fn changes_from(
-        &self,
-        revision: Revision,
-        sub: u32,
-    ) -> Result<impl Iterator<Item = Change> + '_, Refusal> {
-        self.store.changes((revision, sub))
-    }
-
-    /// Returns the same as [`StateMachine::changes_from`], for a watch that is only slightly
-    /// behind: refused only once the first change has been swept, not as soon as it is compacted.
-    pub fn changes_left(
-        &self,
-        revision: Revision,
-        sub: u32,
-    ) -> Result<impl Iterator<Item = Change> + '_, Refusal> {
-        self.store.changes_left((revision, sub))
-    }
-
     /// Returns the key as it was before the change's revision, if it existed and is still known.
     pub fn previous(&self, change: &Change) -> Option<KeyValue> {
         self.store.previous(change)

@@ -67,11 +67,6 @@ impl DivergenceDetector {
         self.interval > 0 && index.0.is_multiple_of(self.interval)
     }
 
-    /// Index at which no hash could reach a majority, if there was one.
-    pub fn disagreed_at(&self) -> Option<LogIndex> {
-        self.disagreed_at
-    }
-
     /// Records a hash from another replica. Returns true if it is new and differs from this
     /// replica's hash.
     fn record(&mut self, from: NodeId, index: LogIndex, hash: u128) -> bool {

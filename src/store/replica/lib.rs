@@ -347,11 +347,6 @@ impl<C: Consensus, D: Disk> Replica<C, D> {
         matches!(self.phase, ReplicaPhase::Repairing(_))
     }
 
-    /// Number of log bytes that are guaranteed to fit on the disk.
-    pub fn room(&self) -> u64 {
-        self.running().map_or(0, ActiveReplica::room)
-    }
-
     /// True if this replica is still handing over its leadership before it stops.
     pub fn is_handing_over(&self) -> bool {
         self.running().is_some_and(ActiveReplica::is_handing_over)

@@ -77,11 +77,6 @@ impl QuotaGuard {
         }
     }
 
-    /// Maximum number of stored bytes, if there is a limit.
-    pub fn bytes(&self) -> Option<u64> {
-        self.bytes
-    }
-
     /// Refuses a client's operation that would exceed this node's memory, or the quota. Only the
     /// leader checks the quota.
     pub(super) fn check(

@@ -14,6 +14,22 @@ fn file(directory: &Path) -> PathBuf {
     path
 }
 
+fn restore(
+    home: &Home,
+    config: &ClusterConfig,
+    path: &Path,
+    progress: &mut dyn FnMut(String),
+) -> Result<BackupInfo, BackupError> {
+    check_destination(home, config)?;
+    progress("reading and checking the snapshot".to_owned());
+    let (info, machine) = load(path)?;
+    create_cluster(home, config, &EngineSettings::default(), &mut |node| {
+        progress(format!("writing the log of node {}", node.id));
+        node.write_log(&machine, info.term)
+    })?;
+    Ok(info)
+}
+
 #[test]
 fn a_cluster_is_restored_from_a_file_atomically() {
     let temporary = tempfile::tempdir().unwrap();

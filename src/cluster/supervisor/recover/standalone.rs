@@ -61,7 +61,7 @@ pub struct HostChanges<'a> {
     pub is_forced: bool,
 }
 
-/// Same as [`HostRecovery::plan`], with further changes.
+/// Inspects the `log` of `identity` and plans to make that node the only voter.
 pub fn plan_host(
     log: &Path,
     identity: Identity,
@@ -165,11 +165,6 @@ fn logs_of_cluster(recovery: &HostRecovery) -> Option<Vec<comparison::ExaminedLo
 }
 
 impl HostRecovery {
-    /// Inspects the `log` of `identity` and plans to make that node the only voter.
-    pub fn plan(log: &Path, identity: Identity) -> Result<HostRecovery, RecoverError> {
-        plan_host(log, identity, HostChanges::default())
-    }
-
     /// Carries out the plan. The former log stays in a directory beside the new one.
     pub fn carry_out(self) -> Result<RecoveryResult, RecoverError> {
         // The log may be a link to another volume.

@@ -131,7 +131,7 @@ fn planning_changes_nothing_and_recovery_backs_up_files_first() {
     let from = |ids: &[u64]| ids.iter().map(|id| NodeId(*id)).collect::<BTreeSet<_>>();
     let stranger = plan(&directory, &from(&[1, 9]), false).unwrap_err().to_string();
     assert_eq!(stranger, "there is no node 9: the nodes are 1 to 3");
-    let recovery = plan(&directory, &from(&[2, 3]), false).unwrap();
+    let (recovery, _) = plan(&directory, &from(&[2, 3]), false).unwrap();
     assert_eq!(recovery.plan.chosen, NodeId(2));
     assert!(recovery.plan.survivors[1].problem.as_ref().unwrap().contains("there is no log here"));
     let twice = plan(&directory, &from(&[2]), false).unwrap_err();

@@ -31,7 +31,7 @@ fn node(has_keys: bool) -> Node<Simplex> {
     let mut node = Node::<Simplex>::new(NodeId(1), 1, &setting);
     let voters = (1..=4).map(NodeId).collect();
     node.create_log(Some((&Configuration { voters, ..Default::default() }, &[]))).unwrap();
-    node.open(Instant::default(), &setting).unwrap();
+    node.open(Instant::default(), &setting, None).unwrap();
     if has_keys {
         node.replica.as_mut().unwrap().set_signer(Some(Box::new(keys(node.id))));
     }
@@ -145,7 +145,7 @@ fn damaged_node() -> (Node<Simplex>, Entry) {
     let (name, file) = files.iter().find(|(name, _)| name.ends_with(".seg")).unwrap();
     let offset = file.windows(bytes.len()).position(|it| it == bytes).unwrap();
     assert!(node.disk.flip_bit(name, offset as u64, 0));
-    node.open(Instant::default(), &schedule().setting).unwrap();
+    node.open(Instant::default(), &schedule().setting, None).unwrap();
     (node, block.entries().last().unwrap())
 }
 

@@ -150,10 +150,6 @@ impl Drill {
         self.fault.is_some()
     }
 
-    pub fn is_repaired(&self) -> bool {
-        self.is_repaired
-    }
-
     /// Injects the fault if it is due. After that, watches the operator.
     pub async fn advance(&mut self) -> Result<(), TrialError> {
         if let Some(fault) = &mut self.fault {

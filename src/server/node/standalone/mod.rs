@@ -45,7 +45,7 @@ pub fn run(options: HostOptions, run_options: RunOptions) -> Result<(), HostErro
         data = %host.data.path().display(),
         "kvnode {VERSION} is starting"
     );
-    sandbox::enter_with(&host.config, &host.readable_paths());
+    sandbox::enter(&host.config, &host.readable_paths());
     #[cfg(feature = "otel")]
     crate::entry::start_export(None);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;

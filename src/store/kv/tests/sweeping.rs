@@ -162,8 +162,8 @@ fn unswept_changes_can_still_be_watched() {
         for (number, change) in all.iter().enumerate() {
             let at = (change.item.mod_revision, change.sub);
             let is_compacted = at.0 < last;
-            assert_eq!(machine.changes_from(at.0, at.1).is_err(), is_compacted);
-            match machine.changes_left(at.0, at.1) {
+            assert_eq!(machine.store.changes(at).is_err(), is_compacted);
+            match machine.store.changes_left(at) {
                 Ok(left) => assert!(left.eq(all[number..].iter().cloned())),
                 Err(refusal) => {
                     assert_eq!(refusal, Refusal::Compacted);
@@ -174,5 +174,5 @@ fn unswept_changes_can_still_be_watched() {
         sweep(&mut machine);
     }
     assert!(gone > 100, "{gone}");
-    assert!(machine.changes_left(last, 0).unwrap().eq(all[900..].iter().cloned()));
+    assert!(machine.store.changes_left((last, 0)).unwrap().eq(all[900..].iter().cloned()));
 }

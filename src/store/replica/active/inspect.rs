@@ -87,11 +87,6 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
             && !known.is_some_and(|it| it.is_enlisted)
     }
 
-    /// Number of log bytes that are guaranteed to fit on the disk.
-    pub fn room(&self) -> u64 {
-        self.log.room()
-    }
-
     pub fn take_samples(&mut self) -> Samples {
         Samples { writes: self.log.take_times(), ..std::mem::take(&mut self.cx.samples) }
     }
