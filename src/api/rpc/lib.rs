@@ -46,7 +46,7 @@ pub use client_memory::ConnectionMemory;
 pub use connection::{Connection, ConnectionDriver, Limits, open_counting, serve};
 pub use dial::{dial, resolve};
 pub use kept_socket::KeptSocket;
-pub use server::{Server, ServerCounters, ServerOptions, run_server};
+pub use server::{Server, ServerCounters, ServerOptions};
 pub use socket::Socket;
 pub use transport::{Listener, Stream, TransportError, connect, listen, listen_within};
 

@@ -77,11 +77,6 @@ enum TaskEnd {
 /// Capability of a connection, and the memory that counts its messages.
 type Bootstrap = (capnp::capability::Client, Option<Rc<ConnectionMemory>>);
 
-/// Same as [`Server::run_with_remotes`], for connections that count against a budget.
-pub async fn run_server(server: Server, bootstrap: impl FnMut(Remote) -> Bootstrap) {
-    server.accept_all(bootstrap).await;
-}
-
 impl Server {
     /// Creates a server for `listener`.
     pub fn new(listener: Listener, options: ServerOptions) -> Server {
@@ -134,10 +129,11 @@ impl Server {
         self,
         mut bootstrap: impl FnMut(Remote) -> capnp::capability::Client,
     ) {
-        self.accept_all(|remote| (bootstrap(remote), None)).await;
+        self.run_within_budget(|remote| (bootstrap(remote), None)).await;
     }
 
-    async fn accept_all(mut self, mut bootstrap: impl FnMut(Remote) -> Bootstrap) {
+    /// Same as [`Server::run_with_remotes`], for connections that count against a budget.
+    pub async fn run_within_budget(mut self, mut bootstrap: impl FnMut(Remote) -> Bootstrap) {
         let mut connections = JoinSet::new();
         let mut successors = self.successors.take();
         loop {

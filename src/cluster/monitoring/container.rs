@@ -40,7 +40,7 @@ pub struct GrafanaContainer {
 }
 
 impl GrafanaContainer {
-    /// Returns `None` if the files do not exist, as with a supervisor of an older version.
+    /// Returns `None` if the files do not exist.
     pub fn find(cluster: &ClusterDirectory) -> Option<GrafanaContainer> {
         let directory = MonitoringPaths::of(cluster).container();
         let ini = fs::read_to_string(directory.join(SHARED_DIRECTORY).join(SETTINGS_FILE)).ok()?;

@@ -71,7 +71,7 @@ impl KeyWatcher {
                     false => KeyEvent::Put(change.item),
                 };
             }
-            match self.changes.next_events().await {
+            match self.changes.next().await {
                 Ok(list) => self.pending = Some((list, 0)),
                 Err(_) => return KeyEvent::Compacted,
             }

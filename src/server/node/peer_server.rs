@@ -79,15 +79,8 @@ impl<C: WireFormat> PeerServer<C> {
     }
 
     /// Returns the capability for a connection whose client may have presented a certificate.
-    pub fn capability_for(
-        self: &Rc<PeerServer<C>>,
-        certificate: Option<Arc<RemoteCertificate>>,
-    ) -> capnp::capability::Client {
-        self.capability_with(certificate, None)
-    }
-
-    /// Same as [`PeerServer::capability_for`], for a standalone node if there is `discovery`.
-    pub(crate) fn capability_with(
+    /// A standalone node passes `discovery`.
+    pub(crate) fn capability(
         self: &Rc<PeerServer<C>>,
         certificate: Option<Arc<RemoteCertificate>>,
         discovery: Option<discovery::Client>,

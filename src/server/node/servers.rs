@@ -68,7 +68,7 @@ pub async fn serve<C: WireFormat, D: Disk + 'static>(
     let discovery = host.map(|host| host.discovery.clone());
     servers.push(spawn(peer.run_with_remotes(move |remote| {
         let discovery = discovery.as_ref().map(|discovery| discovery(remote.clone()));
-        peer_server.capability_with(remote.certificate, discovery)
+        peer_server.capability(remote.certificate, discovery)
     })));
 
     let metrics = Rc::new(ClientMetrics::new(&node.registry)?);
@@ -111,7 +111,7 @@ pub async fn serve<C: WireFormat, D: Disk + 'static>(
     sockets.push(("client", client.counters()));
     let shared = services.clone();
     let for_connection = move |remote| ClientServer::within_budget(shared.clone(), remote);
-    servers.push(spawn(rpc::run_server(client, for_connection)));
+    servers.push(spawn(client.run_within_budget(for_connection)));
 
     let monitor = condition.service.clone();
     let probe = NodeProbe {

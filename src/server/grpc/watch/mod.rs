@@ -75,5 +75,5 @@ pub(crate) use event::EventList;
 pub use hub::{Hub, HubOptions, Source, WatchRefusal, with_budget};
 pub use range::KeyRange;
 pub(crate) use service::WatchService;
-pub use subscription::{Changes, Compacted, Subscription};
+pub use subscription::{Compacted, Subscription};
 pub use totals::HubStats;

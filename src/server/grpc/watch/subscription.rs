@@ -7,11 +7,7 @@ use super::event::EventList;
 use super::feed::{Feed, FeedOutput};
 use super::hub::{Hub, WatchRefusal};
 use super::range::{EventFilter, KeyRange};
-use kvraft_kv::Change;
 use kvraft_types::Revision;
-
-/// Changes of whole revisions.
-pub type Changes = Rc<[Rc<Change>]>;
 
 /// Error: the next changes are compacted. The watcher must read the current state again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -44,13 +40,7 @@ impl Subscription {
     ///
     /// # Errors
     /// Some changes are compacted. The subscription delivers nothing after that.
-    pub async fn next(&mut self) -> Result<Changes, Compacted> {
-        let list = self.next_events().await?;
-        Ok(list.events.iter().map(|event| Rc::new(event.to_change())).collect())
-    }
-
-    /// Same as [`Subscription::next`], without a copy of the list.
-    pub(crate) async fn next_events(&mut self) -> Result<Arc<EventList>, Compacted> {
+    pub(crate) async fn next(&mut self) -> Result<Arc<EventList>, Compacted> {
         loop {
             self.feed.wait_for_turn().await;
             match self.feed.next() {

@@ -95,15 +95,6 @@ impl Store {
         Ok(self.versions(from)?.map(LoggedChange::to_change))
     }
 
-    /// Returns all changes from this position on, even if they are compacted. Refused only once the
-    /// sweep has dropped the first of them.
-    pub fn changes_left(
-        &self,
-        from: Position,
-    ) -> Result<impl Iterator<Item = Change> + '_, Refusal> {
-        Ok(self.versions_left(from)?.map(LoggedChange::to_change))
-    }
-
     /// Same as [`Store::changes`], as the stored versions with their positions.
     pub fn versions(&self, from: Position) -> Result<impl Iterator<Item = &LoggedChange>, Refusal> {
         Ok(visible_versions(self.history_from(from)?, from))
@@ -114,7 +105,8 @@ impl Store {
         if from.0 < history.compacted() { Err(Refusal::Compacted) } else { Ok(history) }
     }
 
-    /// Same as [`Store::changes_left`], as the stored versions with their positions.
+    /// Same as [`Store::versions`], even if they are compacted. Refused only once the sweep has
+    /// dropped the first of them.
     pub fn versions_left(
         &self,
         from: Position,

@@ -163,8 +163,10 @@ fn unswept_changes_can_still_be_watched() {
             let at = (change.item.mod_revision, change.sub);
             let is_compacted = at.0 < last;
             assert_eq!(machine.store.changes(at).is_err(), is_compacted);
-            match machine.store.changes_left(at) {
-                Ok(left) => assert!(left.eq(all[number..].iter().cloned())),
+            match machine.store.versions_left(at) {
+                Ok(left) => {
+                    assert!(left.map(|it| it.to_change()).eq(all[number..].iter().cloned()))
+                }
                 Err(refusal) => {
                     assert_eq!(refusal, Refusal::Compacted);
                     gone = gone.max(number + 1);
@@ -174,5 +176,12 @@ fn unswept_changes_can_still_be_watched() {
         sweep(&mut machine);
     }
     assert!(gone > 100, "{gone}");
-    assert!(machine.store.changes_left((last, 0)).unwrap().eq(all[900..].iter().cloned()));
+    assert!(
+        machine
+            .store
+            .versions_left((last, 0))
+            .unwrap()
+            .map(|it| it.to_change())
+            .eq(all[900..].iter().cloned())
+    );
 }

@@ -187,7 +187,7 @@ fn a_subscription_receives_new_changes() {
         while keys.len() < 2 {
             let timeout = std::time::Duration::from_secs(20);
             let next = tokio::time::timeout(timeout, subscription.next()).await;
-            keys.extend(next.unwrap().unwrap().iter().map(|it| it.item.key.clone()));
+            keys.extend(next.unwrap().unwrap().events.iter().map(|it| it.to_change().item.key));
         }
         assert_eq!(keys, [name(3), name(4)]);
         writer.await.unwrap();
