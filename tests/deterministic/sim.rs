@@ -259,19 +259,19 @@ fn repeated_requests_for_damaged_entries_do_not_stall_the_leader() {
 fn a_change_of_roles_that_times_out_is_not_retried_forever() {
     let plan = SimulationOptions { nodes: (3, 7), ..SimulationOptions::default() };
     for offset in [401, 503] {
-        assert_no_violation(&kvraft_sim::run(kvraft_sim::users::SEEDS.start + offset, &plan));
+        assert_no_violation(&kvraft_sim::run(kvraft_sim::swarm::USER_SEEDS.start + offset, &plan));
     }
 }
 
 #[test]
 fn runs_with_users_break_nothing_and_catch_each_bug_of_access_control() {
     let plan = SimulationOptions { duration: Duration::from_secs(10), ..Default::default() };
-    kvraft_sim::users::SEEDS
+    kvraft_sim::swarm::USER_SEEDS
         .take(kvraft_sweep::size(4, 12))
         .for_each(|seed| assert_no_violation(&kvraft_sim::run(seed, &plan)));
     for bug in AccessBug::ALL {
         let search = search_for_access(*bug);
-        let mut seeds = kvraft_sim::users::SEEDS.take(search.seeds as usize);
+        let mut seeds = kvraft_sim::swarm::USER_SEEDS.take(search.seeds as usize);
         let caught = seeds.find_map(|seed| kvraft_sim::run(seed, &search.plan).broken);
         assert_eq!(caught.map(|(it, _)| it.rule.name), Some("access control"), "{bug:?}");
     }
@@ -279,16 +279,18 @@ fn runs_with_users_break_nothing_and_catch_each_bug_of_access_control() {
 
 #[test]
 fn runs_with_hosts_break_nothing_and_catch_each_of_their_bugs() {
-    use kvraft_sim::hosts::{SEEDS, search_for};
+    use kvraft_sim::hosts::search_for;
+    use kvraft_sim::swarm::HOST_SEEDS;
     let plan = SimulationOptions { nodes: (3, 5), ..Default::default() };
-    SEEDS
+    HOST_SEEDS
         .take(kvraft_sweep::size(6, 24))
         .for_each(|seed| assert_no_violation(&kvraft_sim::run(seed, &plan)));
     // A founder loses its disk before the state machine has its current version.
-    assert_no_violation(&kvraft_sim::run(SEEDS.start + 252, &SimulationOptions::default()));
+    assert_no_violation(&kvraft_sim::run(HOST_SEEDS.start + 252, &SimulationOptions::default()));
     for bug in kvraft_known_bugs::HostBug::ALL {
         let search = search_for(*bug);
-        let catches = |offset| kvraft_sim::run(SEEDS.start + offset, &search.plan).broken.is_some();
+        let catches =
+            |offset| kvraft_sim::run(HOST_SEEDS.start + offset, &search.plan).broken.is_some();
         catching_seed(&format!("sim/{bug:?}"), 0..search.seeds, catches);
     }
 }

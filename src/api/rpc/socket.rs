@@ -73,7 +73,8 @@ impl Socket {
     }
 
     /// Returns a flag that is set once a read has failed because of a certificate. With TLS 1.3, a
-    /// client learns only then that its own was refused, and Cap'n Proto keeps only an error's text.
+    /// client learns only then that its own was refused, and Cap'n Proto keeps only an error's
+    /// text.
     pub fn certificate_error_flag(&self) -> Arc<AtomicBool> {
         self.has_certificate_error.clone()
     }

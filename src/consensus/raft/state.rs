@@ -39,7 +39,7 @@
 //! | log\[\] | [`log`](super::log), and the driver's disk | yes |
 //! | commitIndex | `commit_index` | no: learned again from the leader |
 //! | lastApplied | [`apply`](super::apply) | no: the state machine restarts from its snapshot |
-//! | nextIndex\[\], matchIndex\[\] | [`progress`](super::progress) | no: initialized by each new leader |
+//! | nextIndex\[\], matchIndex\[\] | [`progress`](super::progress) | no: set by each new leader |
 //!
 //! [`Raft::step`] is the only entry point. It handles one event at a time, to completion.
 //!

@@ -12,7 +12,7 @@ use kvraft_known_bugs::{EnabledBug, KnownBug, RepairBug, Row};
 use kvraft_sim::bug_search::{
     BugSearch, search_for_access, search_for_peer, search_for_repair, search_for_store,
 };
-use kvraft_sim::{Algorithm, Simulate, SimulatedCore, SimulationOptions, hosts, users};
+use kvraft_sim::{Algorithm, Simulate, SimulatedCore, SimulationOptions, hosts, swarm};
 use kvraft_simplex::Simplex;
 
 /// Returns the algorithm with which `bug` is searched.
@@ -40,8 +40,8 @@ fn search_for(bug: KnownBug) -> BugSearch {
 /// Returns the first seed of the search.
 fn first_seed(bug: KnownBug, command: &Sim) -> u64 {
     match bug {
-        KnownBug::Access(_) => super::seed_in(users::SEEDS, command.from),
-        KnownBug::Host(_) => super::seed_in(hosts::SEEDS, command.from),
+        KnownBug::Access(_) => super::seed_in(swarm::USER_SEEDS, command.from),
+        KnownBug::Host(_) => super::seed_in(swarm::HOST_SEEDS, command.from),
         _ => command.from,
     }
 }

@@ -153,7 +153,7 @@ impl Sim {
 
     /// Refuses what a Byzantine cluster cannot do, and raises the default number of nodes.
     fn prepare_byzantine(&mut self) -> Result<(), Failure> {
-        let users = kvraft_sim::users::SEEDS;
+        let users = kvraft_sim::swarm::USER_SEEDS;
         let (first, count) = self.seed.map_or((self.from, self.seeds), |seed| (seed, 1));
         if first < users.end && first.saturating_add(count) > users.start {
             return Err(Failure::usage(format!(
@@ -195,9 +195,9 @@ pub fn job(command: Sim) -> Job {
 
 async fn run(global: &Global, mut command: Sim) -> CommandResult {
     if command.users {
-        command.from = seed_in(kvraft_sim::users::SEEDS, command.from);
+        command.from = seed_in(kvraft_sim::swarm::USER_SEEDS, command.from);
     } else if command.hosts {
-        command.from = seed_in(kvraft_sim::hosts::SEEDS, command.from);
+        command.from = seed_in(kvraft_sim::swarm::HOST_SEEDS, command.from);
         if command.nodes == SimulationOptions::default().nodes {
             command.nodes = WITH_MINORITY;
         }

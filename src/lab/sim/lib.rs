@@ -131,7 +131,7 @@ impl Report {
 /// Draws the schedule of `seed`.
 pub fn draw(seed: u64, options: &SimulationOptions) -> Schedule {
     // The operator's procedures replace a minority of the hosts, which takes three.
-    if hosts::SEEDS.contains(&seed) && options.nodes == SimulationOptions::default().nodes {
+    if swarm::HOST_SEEDS.contains(&seed) && options.nodes == SimulationOptions::default().nodes {
         let nodes = bug_search::WITH_MINORITY;
         return swarm::schedule(seed, &SimulationOptions { nodes, ..options.clone() });
     }

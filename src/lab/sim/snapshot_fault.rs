@@ -52,7 +52,8 @@ impl SnapshotFault {
 }
 
 /// Rounds a position like the fraction of a number of this `magnitude`. Its last bits take part in
-/// the choice of the damaged file, so saved runs and the seeds that catch known bugs depend on them.
+/// the choice of the damaged file, so saved runs and the seeds that catch known bugs depend on
+/// them.
 pub(crate) fn round_position(position: f64, magnitude: f64) -> f64 {
     ((magnitude * 1e9 + (position * 1e9).round()) / 1e9).fract()
 }

@@ -24,11 +24,16 @@ use super::fault_combinations::{
 };
 use super::fault_patterns::FaultPattern;
 use super::schedule::{ClientApi, ClientPlan, Fault, FaultTrigger, RunSettings, Schedule};
-use super::{hosts, users};
 use kvraft_chaos::link::{Distribution, Policy};
 use kvraft_known_bugs::EnabledBug;
 use kvraft_scenario::Scenario;
 use kvraft_types::Random;
+
+/// Seeds that draw a run with users.
+pub const USER_SEEDS: Range<u64> = 7_000_000_000_000_000..8_000_000_000_000_000;
+
+/// Seeds that draw a run with hosts. Every fourth has a slow link instead of an operator.
+pub const HOST_SEEDS: Range<u64> = 8_000_000_000_000_000..9_000_000_000_000_000;
 
 /// Options shared by a series of runs.
 #[derive(Clone, Debug, PartialEq)]
@@ -168,8 +173,8 @@ pub fn schedule(seed: u64, options: &SimulationOptions) -> Schedule {
         setting,
         faults,
         clients,
-        users: users::SEEDS.contains(&seed),
-        hosts: hosts::SEEDS.contains(&seed),
+        users: USER_SEEDS.contains(&seed),
+        hosts: HOST_SEEDS.contains(&seed),
         scenario: None,
     };
     if options.faults && options.bias == Bias::default() {

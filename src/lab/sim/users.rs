@@ -4,8 +4,6 @@
 //! other. The [model](super::properties::access_control) judges each entry on each replica. Reads,
 //! passwords and the expiry of tokens belong to a node, not to its replica, and are not simulated.
 
-use std::ops::Range;
-
 use bytes::Bytes;
 
 use super::response::ClientOutcome;
@@ -17,9 +15,6 @@ use kvraft_kv::{
 };
 use kvraft_protocol::{RefusalReason, Request, Response};
 use kvraft_types::{NodeId, Random};
-
-/// Seeds that draw a run with users.
-pub const SEEDS: Range<u64> = 7_000_000_000_000_000..8_000_000_000_000_000;
 
 /// Users other than root. A role of the same name exists for each.
 const TENANTS: [&str; 2] = ["alice", "bob"];

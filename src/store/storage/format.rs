@@ -40,8 +40,8 @@
 //!
 //! # Versions
 //!
-//! A segment of another version is refused, and never truncated or repaired: a program would mistake
-//! an unknown record for the end of the log, and cut it there.
+//! A segment of another version is refused, and never truncated or repaired: a program would
+//! mistake an unknown record for the end of the log, and cut it there.
 //!
 //! # Groups
 //!

@@ -232,19 +232,21 @@ fn versions(world: &World) -> BTreeSet<u16> {
     world.statuses().map(|status| status.machine_version).collect()
 }
 
-/// No client of a new cluster should meet an old version.
+/// A raise would wait for the absent member, and leave the cluster without transactions and leases.
 #[test]
-fn a_new_cluster_is_at_the_latest_version_at_once() -> TestResult {
-    let mut world = World::new(5, 8)?;
-    world.run_until(1000, |world| {
-        world.statuses().any(|status| status.consensus.role == Role::Leader)
-    })?;
-    world.run_until(20, |world| versions(world) == [LATEST_VERSION].into())
+fn a_new_cluster_has_the_latest_version_although_a_founder_is_absent() -> TestResult {
+    for (founded_at, expected) in [(LATEST_VERSION, LATEST_VERSION), (1, 1)] {
+        let mut world = World::founded_at(founded_at, 3, 8)?;
+        world.crash(NodeId(3))?;
+        world.write(5)?;
+        assert_eq!(versions(&world), [expected].into());
+    }
+    Ok(())
 }
 
 #[test]
 fn the_version_is_raised_only_when_all_nodes_support_it() -> TestResult {
-    let mut world = World::new(3, 8)?;
+    let mut world = World::founded_at(1, 3, 8)?;
     let old = NodeId(2);
     world.crash(old)?;
     world.node(old).supports = 1;

@@ -106,7 +106,18 @@ impl World {
 
     /// Same as [`World::new`], with `spares` further nodes that can be added.
     pub fn with_spares(size: u64, spares: u64, seed: u64) -> TestResult<World> {
-        let schedule = Schedule { spares, ..schedule(size, seed) };
+        World::of(Schedule { spares, ..schedule(size, seed) })
+    }
+
+    /// Same as [`World::new`], for a cluster that begins with this version of the state machine.
+    pub fn founded_at(version: u16, size: u64, seed: u64) -> TestResult<World> {
+        let mut schedule = schedule(size, seed);
+        schedule.setting.founding_version = version;
+        World::of(schedule)
+    }
+
+    fn of(schedule: Schedule) -> TestResult<World> {
+        let seed = schedule.seed;
         let mut script = Script::default();
         script.retention = Some(Retention::Revisions(20));
         script.adapt_timeouts = true;

@@ -15,16 +15,12 @@ mod operator;
 mod slow_link;
 mod world;
 
-use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use crate::bug_search::BugSearch;
 use crate::{Report, Rule, Schedule, SimulatedCore, SimulationOptions};
 use kvraft_known_bugs::{EnabledBug, HostBug};
 use world::World;
-
-/// Seeds that draw a run with hosts. Every fourth has a slow link instead of an operator.
-pub const SEEDS: Range<u64> = 8_000_000_000_000_000..9_000_000_000_000_000;
 
 static ONE_HISTORY: Rule = Rule {
     name: "one history",
@@ -53,7 +49,7 @@ static LINK_USE: Rule = Rule {
            leader, and holds up no small write on its way to the leader",
 };
 
-/// Returns the search plan for a bug. It needs [`SEEDS`].
+/// Returns the search plan for a bug. It needs [`HOST_SEEDS`](crate::swarm::HOST_SEEDS).
 pub fn search_for(bug: HostBug) -> BugSearch {
     let bugs = EnabledBug::with(bug);
     let plan = SimulationOptions { nodes: (3, 3), bugs, ..SimulationOptions::default() };

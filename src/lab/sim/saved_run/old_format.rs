@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 
 use crate::schedule::{ClientApi, SimFault, Target};
 use crate::snapshot_fault::SnapshotFault;
-use crate::{hosts, users};
+use crate::swarm;
 use kvraft_chaos::catalog::Damage;
 
 /// The parts into which a place divides a file.
@@ -35,8 +35,8 @@ pub(super) fn convert(text: &str) -> Result<Option<Value>, String> {
     let (Some(seed), None) = (schedule["seed"].as_u64(), schedule.get("users")) else {
         return Ok(None);
     };
-    schedule["users"] = json!(users::SEEDS.contains(&seed));
-    schedule["hosts"] = json!(hosts::SEEDS.contains(&seed));
+    schedule["users"] = json!(swarm::USER_SEEDS.contains(&seed));
+    schedule["hosts"] = json!(swarm::HOST_SEEDS.contains(&seed));
     for client in items(schedule, "clients") {
         if let Some(seed) = client["seed"].as_u64() {
             client["api"] = json!(api_of(seed));
