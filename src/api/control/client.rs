@@ -89,9 +89,6 @@ impl<C: capnp::capability::FromClientHook> ControlChannel<C> {
     ) -> Result<T, ControlError> {
         match tokio::time::timeout(deadline, call).await {
             Ok(Ok(answer)) => Ok(answer),
-            Ok(Err(error)) if error.extra.ends_with(super::STATUS_PROVES_NOTHING) => {
-                Err(ControlError::MayLie)
-            }
             Ok(Err(error)) => Err(match error.extra.split_once(super::NOT_ALLOWED) {
                 Some((_, why)) => ControlError::Refused(why.to_owned().into()),
                 None => ControlError::Broken { who: self.who.clone(), why: error.extra },

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::client::{NodeClient, SHORT_TIMEOUT, refused};
-use super::error::{ControlError, text};
+use super::error::{ControlError, STATUS_PROVES_NOTHING, text};
 use kvraft_net::login::Login;
 use kvraft_protocol::Response;
 use kvraft_rpc::client_messages::read_response;
@@ -33,7 +33,7 @@ impl NodeClient {
         who: String,
         socket: Socket,
         login: Option<&Login>,
-    ) -> Result<NodeClient, String> {
+    ) -> Result<NodeClient, ControlError> {
         let (client, connection) = Connection::open::<client::Client>(socket, Limits::default());
         let admin = async {
             let mut request = client.admin_request();
@@ -42,11 +42,15 @@ impl NodeClient {
             }
             request.send().promise.await?.get()?.get_node()
         };
-        match admin.await {
-            Ok(node) => Ok(NodeClient::over(who, (node, connection))),
-            Err(error) if error.extra.is_empty() => Err(error.to_string()),
-            Err(error) => Err(error.extra.replace("remote exception: ", "")),
-        }
+        let why = match admin.await {
+            Ok(node) => return Ok(NodeClient::over(who, (node, connection))),
+            Err(error) if error.extra.ends_with(STATUS_PROVES_NOTHING) => {
+                return Err(ControlError::MayLie);
+            }
+            Err(error) if error.extra.is_empty() => error.to_string(),
+            Err(error) => error.extra.replace("remote exception: ", ""),
+        };
+        Err(ControlError::Refused(why.into()))
     }
 
     /// Returns the members of the node's latest configuration.

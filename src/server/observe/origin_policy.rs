@@ -119,7 +119,8 @@ mod tests {
             allowed_hosts: vec!["kv.example".into()],
             ..Clients::default()
         };
-        let parsed = headers.iter().map(|it| (it.0.parse().unwrap(), it.1.parse().unwrap()));
+        let value = |text: &str| text.as_bytes().try_into().unwrap();
+        let parsed = headers.iter().map(|(name, text)| (name.parse().unwrap(), value(text)));
         OriginPolicy::new(&clients).check(&parsed.collect(), "http")
     }
 

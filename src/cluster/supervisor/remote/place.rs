@@ -13,7 +13,7 @@ use tokio::sync::Mutex;
 use tokio::time::timeout;
 
 use kvraft_config::{Address, Endpoint};
-use kvraft_control::{MemberAddress, NodeClient, NodeStatus};
+use kvraft_control::{ControlError, MemberAddress, NodeClient, NodeStatus};
 use kvraft_net::login::Login;
 use kvraft_net::tls::Credentials;
 use kvraft_rpc::{Stream, dial};
@@ -75,7 +75,6 @@ impl Place {
         let asked = async {
             let client = self.admin().await?;
             let both = futures::try_join!(client.status(STATUS_TIMEOUT), client.members());
-            self.may_lie.set(matches!(both, Err(kvraft_control::ControlError::MayLie)));
             if both.is_err() {
                 // The host may have vanished, and its name may have another address.
                 self.admin.lock().await.take();
@@ -99,7 +98,11 @@ impl Place {
             let trying = |address: &Address| drop(self.address.replace(Some(address.clone())));
             let socket = dial(&self.endpoint.place(), tls.as_ref(), trying).await;
             let socket = socket.map_err(|error| error.to_string())?;
-            NodeClient::over_client_port("the node".to_owned(), socket, login.as_ref()).await
+            let client =
+                NodeClient::over_client_port("the node".to_owned(), socket, login.as_ref());
+            let client = client.await;
+            self.may_lie.set(matches!(client, Err(ControlError::MayLie)));
+            client.map_err(|error| error.to_string())
         };
         let late = |_| format!("no answer within {CONNECT_TIMEOUT:?}");
         let client = timeout(CONNECT_TIMEOUT, connected).await.map_err(late)??;
