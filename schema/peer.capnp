@@ -34,6 +34,7 @@ struct HostDescription {
   peers      @1 :List(Text);      # sorted; includes the host itself
   unixMillis @2 :UInt64;
   backup     @11 :UInt64;         # hash of the restored state with which its log began; 0: none
+  maxVersion @15 :UInt16 = 1;     # highest version of the state machine to found a cluster with
   union {
     empty :group {
       disk     @3 :UInt64;        # random, and new whenever the data is lost

@@ -136,7 +136,7 @@ impl<C: SimulatedCore> Simulation<C> {
             node.limits = schedule.limits();
             if id.0 <= schedule.nodes {
                 let version = schedule.setting.founding_version.min(node.supports);
-                let commands = founding_commands(C::FAULT_MODEL, Some(version));
+                let commands = founding_commands(C::FAULT_MODEL, version);
                 node.create_log(Some((&initial, &commands)))
                     .map_err(|error| unsound(format!("node {id} cannot be created: {error}")))?;
                 properties.created(id, &initial, commands);

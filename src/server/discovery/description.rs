@@ -15,6 +15,7 @@ const MAX_TEXT_CHARS: usize = 1000;
 pub fn write(description: &Description, mut to: schema::Builder<'_>) {
     to.set_host(description.host.to_string());
     to.set_unix_millis(description.unix_millis);
+    to.set_max_version(description.max_version);
     let mut peers = to.reborrow().init_peers(description.peers.len() as u32);
     (0..).zip(&description.peers).for_each(|(at, host)| peers.set(at, host.to_string()));
     match &description.state {
@@ -81,7 +82,7 @@ pub fn read(from: schema::Reader<'_>) -> capnp::Result<Description> {
     };
     let (host, peers) = (read_host(from.get_host())?, from.get_peers()?.iter());
     let (peers, unix_millis) = (read_list(peers, read_host)?, from.get_unix_millis());
-    Ok(Description { host, peers, unix_millis, state })
+    Ok(Description { host, peers, unix_millis, max_version: from.get_max_version(), state })
 }
 
 fn read_list<A, B, L: FromIterator<B>>(

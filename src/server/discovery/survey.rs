@@ -134,7 +134,8 @@ mod tests {
             HostPort::parse("h2", 1).unwrap(),
             HostState::Empty { disk: 1, obstacle: None, backup: None },
         );
-        let other = Description { host, peers: Vec::new(), unix_millis: 1_000_000, state };
+        let other =
+            Description { host, peers: Vec::new(), unix_millis: 1_000_000, max_version: 8, state };
         assert_eq!(clock_warning(&other, 1_059_000), None);
         let warning = clock_warning(&other, 1_600_000).unwrap();
         assert!(warning.starts_with("the clock of h2:1 is 10m"), "{warning}");

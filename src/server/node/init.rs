@@ -6,6 +6,7 @@ use super::keys::NodeKeys;
 use super::{DirectoryLock, NodeError};
 use kvraft_config::{Members, NodeConfig};
 use kvraft_kv::founding_commands;
+use kvraft_kv::version::LATEST_VERSION;
 use kvraft_storage::{FileDisk, Identity, SegmentLog};
 
 /// Creates the log of the node that `config` describes. Its first entry contains `members`, which
@@ -30,7 +31,8 @@ pub fn init(
     let directory = config.directory.join("log");
     let mut disk = FileDisk::open(&directory, config.durability, Box::new(|| {}))?;
     let identity = Identity { cluster: config.cluster, node: config.node };
-    let commands = founding_commands(config.consensus.fault_model(), max_version);
+    let version = max_version.unwrap_or(LATEST_VERSION);
+    let commands = founding_commands(config.consensus.fault_model(), version);
     SegmentLog::create(&mut disk, identity, &founding, &commands)
         .map_err(|source| NodeError::Log { directory, source })
 }

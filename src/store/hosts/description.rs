@@ -18,6 +18,8 @@ pub struct Description {
     pub host: HostPort,
     pub peers: Vec<HostPort>,
     pub unix_millis: u64,
+    /// Highest version of the state machine with which this host agrees to found a cluster.
+    pub max_version: u16,
     pub state: HostState,
 }
 

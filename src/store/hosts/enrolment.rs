@@ -3,6 +3,7 @@
 use super::{Answer, Description, Founder, HostState, MemberState, join, silent};
 use kvraft_config::{HostPort, PeerUrls};
 use kvraft_consensus::Configuration;
+use kvraft_kv::version::FIRST_VERSION;
 use kvraft_types::{ClusterId, NodeId};
 
 #[derive(Debug, PartialEq, Eq)]
@@ -63,6 +64,13 @@ pub fn decide(own: &Founder, remembered: Option<ClusterId>, answers: &[Answer]) 
 /// Returns the first configuration of a cluster with these founders.
 pub fn founding(founders: &[Founder]) -> Configuration {
     voters_at((1..).map(NodeId).zip(founders.iter().map(|founder| &founder.host)))
+}
+
+/// Returns the version of the state machine with which a founder's log begins: the highest one
+/// that every host is known to agree to. Founders [may differ](kvraft_kv::founding_commands) in it.
+pub fn founding_version(answers: &[Answer]) -> u16 {
+    let agreed = |(_, answer): &Answer| answer.as_ref().map_or(FIRST_VERSION, |it| it.max_version);
+    answers.iter().map(agreed).min().unwrap_or(FIRST_VERSION)
 }
 
 /// Returns a configuration with these voters.
@@ -147,7 +155,8 @@ mod tests {
         let peers: Vec<HostPort> = (1..=states.len() as u64).map(host).collect();
         let answer = |(host, state): (&HostPort, &Option<HostState>)| {
             let (own, peers) = (host.clone(), peers.clone());
-            let describe = |state| Description { host: own, peers, unix_millis: 0, state };
+            let describe =
+                |state| Description { host: own, peers, unix_millis: 0, max_version: 8, state };
             (host.clone(), state.clone().map(describe).ok_or("no route".to_owned()))
         };
         peers.iter().zip(states).map(answer).collect()
@@ -172,6 +181,15 @@ mod tests {
         let mut other_list = all;
         other_list[1].1.as_mut().unwrap().peers = [2, 3, 4].map(host).into();
         assert_waits(first(&other_list), "the same list");
+    }
+
+    #[test]
+    fn a_held_or_silent_host_lowers_the_founding_version() {
+        let mut all = answers(&[empty(1), empty(2), empty(3)]);
+        assert_eq!(founding_version(&all), 8);
+        all[2].1.as_mut().unwrap().max_version = 5;
+        assert_eq!(founding_version(&all), 5);
+        assert_eq!(founding_version(&answers(&[member(7, false), empty(2), None])), 1);
     }
 
     #[test]

@@ -110,10 +110,10 @@ fn large_requests_pass_a_follower_a_watch_a_snapshot_and_a_restart() {
 }
 
 #[test]
-fn the_old_limits_hold_while_the_version_is_held() {
+fn the_old_limits_hold_while_an_older_node_is_a_member() {
     let mut cluster = raised(Kind::Standalone, 3).without_starting();
-    let options = [1, 2, 3].map(|node| cluster.host(node).options.clone());
-    (1..=3).for_each(|node| cluster.host(node).options += " --max-version 7");
+    let options = cluster.host(3).options.clone();
+    cluster.host(3).options += " --max-version 7";
     cluster.start_missing_nodes();
     cluster.wait_for_reads();
     let runtime = etcd_client::runtime();
@@ -124,13 +124,9 @@ fn the_old_limits_hold_while_the_version_is_held() {
         let refused = client.put(put_of(DEFAULT_BYTES)).await;
         assert_error(refused, Code::InvalidArgument, "etcdserver: request is too large");
     });
-    for (node, options) in (1..).zip(options) {
-        cluster.host(node).process = None;
-        cluster.host(node).options = options;
-    }
+    cluster.host(3).process = None;
+    cluster.host(3).options = options;
     cluster.start_missing_nodes();
-    cluster.wait_for_reads();
-    let client = runtime.block_on(Client::connect(&cluster.endpoint(1)));
     runtime.block_on(async {
         eventually("put", async || put_keys(&client, 0, 129).await.ok()).await;
         client.put(put_of(DEFAULT_BYTES)).await.unwrap();

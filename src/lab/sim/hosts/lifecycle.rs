@@ -8,12 +8,13 @@ use crate::SimulatedCore;
 use crate::properties::PropertyResult;
 use crate::properties::soundness::unsound;
 use kvraft_consensus::Config;
-use kvraft_hosts::enrolment::{Step, decide, founding};
+use kvraft_hosts::enrolment::{Step, decide, founding, founding_version};
 use kvraft_hosts::generation::GenerationRecord;
 use kvraft_hosts::replacement::{self, Candidate};
 use kvraft_hosts::review::{Verdict, review, stays_removed};
 use kvraft_hosts::{Answer, Description, Founder, HostState, admission};
 use kvraft_known_bugs::HostBug;
+use kvraft_kv::version::LATEST_VERSION;
 use kvraft_kv::{Announcement, founding_commands};
 use kvraft_protocol::{AdminRequest, MemberRequest, Request};
 use kvraft_replica::{Event, Options, Replica};
@@ -65,8 +66,13 @@ impl<C: SimulatedCore> World<C> {
         let peers: Vec<_> = self.hosts.iter().map(|host| host.name.clone()).collect();
         let ask = |(other, host): (usize, &Host<C>)| {
             let (name, peers) = (host.name.clone(), peers.clone());
-            let describe =
-                || Description { host: name, peers, unix_millis: 0, state: host.state() };
+            let describe = || Description {
+                host: name,
+                peers,
+                unix_millis: 0,
+                max_version: LATEST_VERSION,
+                state: host.state(),
+            };
             (host.name.clone(), self.reaches(at, other).then(describe).ok_or_else(String::new))
         };
         self.hosts.iter().enumerate().map(ask).collect()
@@ -205,7 +211,7 @@ impl<C: SimulatedCore> World<C> {
         };
         let (mut disk, identity) =
             (MemoryDisk::new(), Identity { cluster, node: NodeId(at as u64 + 1) });
-        let commands = founding_commands(C::FAULT_MODEL, None);
+        let commands = founding_commands(C::FAULT_MODEL, founding_version(answers));
         SegmentLog::create(&mut disk, identity, &founding(&founders), &commands)
             .expect("the disk is empty");
         let (record, history) = (GenerationRecord::default(), cluster.0 as usize);

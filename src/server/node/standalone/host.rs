@@ -21,6 +21,7 @@ use kvraft_hosts::description::Generation;
 use kvraft_hosts::generation::GenerationRecord;
 use kvraft_hosts::{Description, HostState, enrolment, join};
 use kvraft_kv::founding_commands;
+use kvraft_kv::version::LATEST_VERSION;
 use kvraft_net::tls::{Credentials, TlsFiles, check_usages, use_for_host};
 use kvraft_node_files::DataDirectory;
 use kvraft_node_files::Membership;
@@ -73,11 +74,13 @@ pub struct Host {
     /// Set from the stop of a removed node until the host begins to wait.
     pub removal: Cell<Option<Removal>>,
     source: PeerSource,
+    /// Highest version of the state machine to found a cluster with.
+    max_version: u16,
 }
 
 impl Host {
     /// Checks the options and creates the missing files.
-    pub fn prepare(options: HostOptions) -> Result<Host, HostError> {
+    pub fn prepare(options: HostOptions, max_version: Option<u16>) -> Result<Host, HostError> {
         let peers = peer_list::read(&options.peers).map_err(HostError::Refused)?;
         let data = DataDirectory::at(&options.data)?;
         let own =
@@ -142,6 +145,7 @@ impl Host {
             systemd: Systemd::connect(),
             removal: Cell::new(None),
             source: options.peers,
+            max_version: max_version.unwrap_or(u16::MAX).min(LATEST_VERSION),
         })
     }
 
@@ -182,7 +186,13 @@ impl Host {
 
     pub fn describe(&self, state: HostState) -> Description {
         let (host, peers) = (self.own.clone(), self.peers());
-        Description { host, peers, unix_millis: unix_millis(), state }
+        Description {
+            host,
+            peers,
+            unix_millis: unix_millis(),
+            max_version: self.max_version,
+            state,
+        }
     }
 
     /// Returns the membership that the log belongs to, or `None` if there is no log.
@@ -225,14 +235,15 @@ impl Host {
         }
     }
 
-    /// Creates the log of `membership`. That of a founder begins with all founders.
+    /// Creates the log of `membership`. That of a founder begins with all founders, and with the
+    /// raises to `version` of the state machine.
     ///
     /// The disk's number is discarded first. After a crash in between, the host counts as emptied.
     pub fn initialise(
         &self,
         membership: &Membership,
         generation: Generation,
-        max_version: Option<u16>,
+        version: u16,
     ) -> Result<(), HostError> {
         self.set_log_aside()?;
         self.data.set_membership(membership)?;
@@ -241,7 +252,7 @@ impl Host {
         let disk = FileDisk::open(&directory, self.config.durability, Box::new(|| {}));
         let mut disk = disk.map_err(NodeError::from)?;
         self.data.set_generation(&GenerationRecord { generation, ..Default::default() })?;
-        let commands = founding_commands(self.config.consensus.fault_model(), max_version);
+        let commands = founding_commands(self.config.consensus.fault_model(), version);
         let created = match founding.voters.is_empty() {
             true => SegmentLog::create_empty(&mut disk, membership.identity()),
             false => SegmentLog::create(&mut disk, membership.identity(), &founding, &commands),
@@ -350,7 +361,7 @@ mod tests {
             settings: None,
             flags: Default::default(),
         };
-        let paths = Host::prepare(options).unwrap().readable_paths();
+        let paths = Host::prepare(options, None).unwrap().readable_paths();
         assert_eq!(paths, [parent.path().join("data.cluster")]);
     }
 

@@ -16,7 +16,7 @@ use crate::{DirectoryLock, LockError, NodeError};
 use kvraft_config::new_cluster_id;
 use kvraft_discovery::description;
 use kvraft_hosts::description::Generation;
-use kvraft_hosts::enrolment::{Step, decide};
+use kvraft_hosts::enrolment::{Step, decide, founding_version};
 use kvraft_hosts::generation::GenerationRecord;
 use kvraft_hosts::replacement::{self, Candidate};
 use kvraft_hosts::review::{Verdict, foreign_members, review, stays_removed};
@@ -64,6 +64,14 @@ pub struct Lobby {
     answers_clients: bool,
 }
 
+/// Place that a host without a log has found.
+struct Enrolment {
+    membership: Membership,
+    generation: Generation,
+    /// Version of the state machine with which a founder's log begins.
+    version: u16,
+}
+
 impl Lobby {
     pub fn new(host: Rc<Host>) -> Lobby {
         let waiting =
@@ -93,10 +101,7 @@ impl Lobby {
 
     /// Waits until this empty host has an id, and creates its log. Returns `None` if another
     /// program asks for the data first.
-    pub async fn enrol(
-        &mut self,
-        max_version: Option<u16>,
-    ) -> Result<Option<Membership>, HostError> {
+    pub async fn enrol(&mut self) -> Result<Option<Membership>, HostError> {
         // A host that got an id and could not create its log would ask for another at each start.
         let needed = self.host.config.segment_bytes;
         while self.host.data.free_bytes().is_some_and(|free| free < needed) {
@@ -107,12 +112,10 @@ impl Lobby {
         self.host.known.foreign.set(0);
         while !self.host.data.is_in_maintenance() {
             match self.try_to_enrol(&own).await? {
-                Ok((membership, generation)) => {
+                Ok(Enrolment { membership, generation, version }) => {
                     self.waiting.description.take();
-                    return self
-                        .host
-                        .initialise(&membership, generation, max_version)
-                        .map(|()| Some(membership));
+                    self.host.initialise(&membership, generation, version)?;
+                    return Ok(Some(membership));
                 }
                 Err(reason) => self.wait(reason).await?,
             }
@@ -124,7 +127,7 @@ impl Lobby {
     async fn try_to_enrol(
         &mut self,
         own: &Founder,
-    ) -> Result<Result<(Membership, Generation), String>, HostError> {
+    ) -> Result<Result<Enrolment, String>, HostError> {
         let host = self.host.clone();
         let memory = host.cluster_file.read();
         let obstacle = host.cluster_file.obstacle(memory, unix_millis());
@@ -134,6 +137,7 @@ impl Lobby {
             return Ok(Err("this host is no longer among the peers".to_owned()));
         }
         let answers = self.survey(description).await?;
+        let version = founding_version(&answers);
         let (cluster, founders) = match decide(own, memory.cluster, &answers) {
             Step::Wait(reason) => return Ok(Err(reason)),
             Step::Found(founders) => (new_cluster_id(), founders),
@@ -145,17 +149,15 @@ impl Lobby {
                     let id = cluster.0;
                     tracing::info!("joined cluster {id} as node {node}");
                     let (host, founders) = (own.host.clone(), Vec::new());
-                    (
-                        Membership { cluster, node, host, founders },
-                        Generation::of(cluster, &answers),
-                    )
+                    let membership = Membership { cluster, node, host, founders };
+                    Enrolment { membership, generation: Generation::of(cluster, &answers), version }
                 }));
             }
         };
         let node = NodeId(1 + founders.iter().take_while(|it| *it != own).count() as u64);
         tracing::info!("founding cluster {} as node {node}", cluster.0);
         let membership = Membership { cluster, node, host: own.host.clone(), founders };
-        Ok(Ok((membership, Generation::default())))
+        Ok(Ok(Enrolment { membership, generation: Generation::default(), version }))
     }
 
     /// Waits while the log is restored or recovered but may not start, or conflicts with that of

@@ -39,7 +39,7 @@ pub use options::{HostOptions, Security};
 
 /// Runs the node until it is asked to stop or fails. Restricts the calling thread for good.
 pub fn run(options: HostOptions, run_options: RunOptions) -> Result<(), HostError> {
-    let host = Rc::new(Host::prepare(options)?);
+    let host = Rc::new(Host::prepare(options, run_options.max_version)?);
     let context = install_log(host.config.log_format, NodeId(0), std::io::stderr);
     tracing::info!(host = %host.own,
         data = %host.data.path().display(),
@@ -108,7 +108,7 @@ async fn run_once(
             (Some(membership), None) => {
                 (lobby.clear(&membership).await?.then_some(membership), false)
             }
-            (None, _) => (lobby.enrol(launch.options.max_version).await?, true),
+            (None, _) => (lobby.enrol().await?, true),
         };
         lobby.close().await;
         Ok::<_, HostError>((lock, membership, is_new))

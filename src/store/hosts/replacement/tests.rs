@@ -25,8 +25,13 @@ fn answers(others: &[Option<HostState>]) -> Vec<Answer> {
         if let Some(HostState::Member(member)) = &mut state {
             member.node = NodeId(number as u64);
         }
-        let describe =
-            |state| Description { host: host(number), peers: peers.clone(), unix_millis: 0, state };
+        let describe = |state| Description {
+            host: host(number),
+            peers: peers.clone(),
+            unix_millis: 0,
+            max_version: 8,
+            state,
+        };
         (host(number), state.map(describe).ok_or("no route".to_owned()))
     };
     (1..).zip([EMPTY].into_iter().chain(others.iter().cloned())).map(answer).collect()
