@@ -118,21 +118,13 @@ impl Server {
         self.counters.clone()
     }
 
-    /// Serves until it is dropped. `bootstrap` creates the capability for each connection, which is
-    /// dropped when the connection ends.
-    pub async fn run(self, mut bootstrap: impl FnMut() -> capnp::capability::Client) {
-        self.run_with_remotes(|_| bootstrap()).await;
-    }
-
-    /// Same as [`Server::run`], but `bootstrap` gets the connection's client.
-    pub async fn run_with_remotes(
-        self,
-        mut bootstrap: impl FnMut(Remote) -> capnp::capability::Client,
-    ) {
+    /// Serves until it is dropped. `bootstrap` gets the client of each connection and creates its
+    /// capability, which is dropped when the connection ends.
+    pub async fn run(self, mut bootstrap: impl FnMut(Remote) -> capnp::capability::Client) {
         self.run_within_budget(|remote| (bootstrap(remote), None)).await;
     }
 
-    /// Same as [`Server::run_with_remotes`], for connections that count against a budget.
+    /// Same as [`Server::run`], for connections that count against a budget.
     pub async fn run_within_budget(mut self, mut bootstrap: impl FnMut(Remote) -> Bootstrap) {
         let mut connections = JoinSet::new();
         let mut successors = self.successors.take();

@@ -182,7 +182,7 @@ fn echo(max_connections: usize) -> Fixture {
     let counters = server.counters();
     let calls = Rc::new(Cell::new(0));
     let counted = calls.clone();
-    tokio::task::spawn_local(server.run(move || {
+    tokio::task::spawn_local(server.run(move |_| {
         let echo = Echo { calls: counted.clone() };
         capnp_rpc::new_client::<client::Client, _>(echo).client
     }));

@@ -1,7 +1,7 @@
 //! Known bugs of Raft, its log and its state machine. Files store these by their position.
 
 family! {
-    /// Known bug. [number](crate::Row::number) is its number in the project's list.
+    /// Known bug. Its [row](crate::Row) has its number in the project's list.
     #[derive(PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
     Bug in "paper" seen "other implementations";
 

@@ -181,7 +181,7 @@ impl Node {
                 let service =
                     move || Service { node, script: script.clone(), hangup: hangup.clone() };
                 let run = Server::new(listener, options)
-                    .run(move || capnp_rpc::new_client::<client::Client, _>(service()).client);
+                    .run(move |_| capnp_rpc::new_client::<client::Client, _>(service()).client);
                 tokio::task::spawn_local(run)
             }
         };

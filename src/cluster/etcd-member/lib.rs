@@ -142,7 +142,7 @@ async fn sidecar(
     let options = ServerOptions { whom: "operators", max_connections: 64, limits };
     let mut control = Server::new(listen(&config.control)?, options);
     spawn_local(files.run(member.clone(), KeptSocket::of(&mut control)));
-    spawn_local(control.run(move || {
+    spawn_local(control.run(move |_| {
         let server = control_server::ControlServer(member.clone());
         capnp_rpc::new_client::<node::Client, _>(server).client
     }));

@@ -158,11 +158,6 @@ impl EventLog {
         self.push_recent(event);
     }
 
-    /// Returns the sequence number of the latest event, or 0 if there is none.
-    pub fn last(&self) -> u64 {
-        self.last
-    }
-
     /// Returns the first `limit` events after `after`, or the latest ones if `after` is 0.
     pub fn after(&self, after: u64, limit: usize) -> Vec<Event> {
         let skipped = match after {
@@ -209,7 +204,7 @@ mod tests {
         text.truncate(text.len() - 20);
         fs::write(directory.events(), text).unwrap();
         let mut log = EventLog::open(&directory).unwrap();
-        assert_eq!(log.last(), 2, "the third was torn");
+        assert_eq!(log.last, 2, "the third was torn");
         log.record(4, None, &ClusterEvent::Down);
         drop(log);
         let log = EventLog::open(&directory).unwrap();
@@ -238,7 +233,7 @@ mod tests {
         assert!(size(directory.events()) < 1200 && size(directory.older_events()) < 1200);
         drop(log);
         let log = EventLog::open(&directory).unwrap();
-        assert_eq!(log.last(), 100);
+        assert_eq!(log.last, 100);
         assert!(log.after(0, 1000).len() < 40, "older ones are gone for good");
     }
 }

@@ -192,7 +192,7 @@ pub async fn run(options: Options) -> Result<SupervisorExit, SupervisorError> {
     let mut watch = DirectoryWatch::new(tls.clone(), KeptSocket::of(&mut server));
     let counters = server.counters();
     let control = supervisor.clone();
-    tasks.spawn_local(server.run(move || {
+    tasks.spawn_local(server.run(move |_| {
         let client: supervisor::Client = capnp_rpc::new_client(SupervisorService(control.clone()));
         client.client
     }));

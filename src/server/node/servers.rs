@@ -66,7 +66,7 @@ pub async fn serve<C: WireFormat, D: Disk + 'static>(
     kept.extend(KeptSocket::of(&mut peer));
     sockets.push(("peer", peer.counters()));
     let discovery = host.map(|host| host.discovery.clone());
-    servers.push(spawn(peer.run_with_remotes(move |remote| {
+    servers.push(spawn(peer.run(move |remote| {
         let discovery = discovery.as_ref().map(|discovery| discovery(remote.clone()));
         peer_server.capability(remote.certificate, discovery)
     })));
@@ -158,7 +158,7 @@ pub async fn serve<C: WireFormat, D: Disk + 'static>(
     let (token, registry) = (node.metrics_token.clone(), node.registry.clone());
     let http = serve_http(&node.config, &node.security, token, registry, probe, routes).await?;
     // Last, because the supervisor takes an answer there as proof that the node has started.
-    servers.push(spawn(operators.run_with_remotes(move |remote| {
+    servers.push(spawn(operators.run(move |remote| {
         let access = services.access_of("control", remote, Rc::default());
         AuditedControl { services: control.clone(), access }.into_capability()
     })));

@@ -74,8 +74,7 @@ pub const RESPONSE_OVERHEAD_BYTES: usize = 64;
 /// any value can be replaced with another and returned.
 pub const MAX_RESULT_PAYLOAD_BYTES: usize = 2 * MAX_REQUEST_BYTES;
 
-/// Maximum bytes of an encoded answer or outcome without such an item. Clients that know only
-/// version 7 read no more.
+/// Maximum bytes of an encoded answer or outcome without such an item.
 pub const MAX_ANSWER_BYTES: usize = 4 << 20;
 
 /// Default limit of the comparisons and operations of a transaction: etcd's. The longest of the

@@ -185,8 +185,8 @@ impl Sessions {
     }
 
     /// Calls `apply` if the command of `user` at `index` is new, and stores its result. Otherwise
-    /// returns the stored result, or the reason for the refusal. An outcome of `None` means that the
-    /// command is denied.
+    /// returns the stored result, or the reason for the refusal. An outcome of `None` means that
+    /// the command is denied.
     pub(super) fn once(
         &mut self,
         index: LogIndex,

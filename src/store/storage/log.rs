@@ -32,9 +32,9 @@ use super::contents::LogContents;
 use super::disk::{Completion, Disk, WriteTimings};
 use super::entry_reader::{EntryReader, ReadRequest};
 use super::error::LogError;
-use super::format::{Identity, MARK_LEN};
+use super::format::Identity;
 use super::io_chain::{IoChain, LogIo};
-use super::records::{PendingWrite, entry_cost};
+use super::records::PendingWrite;
 use super::recovery::{self, RecoveredLog};
 use super::snapshots::SnapshotFiles;
 use super::tail::Tail;
@@ -297,13 +297,6 @@ impl<D: Disk> SegmentLog<D> {
     /// Makes [room](Self::room) for a write of `bytes`, even if it is larger than a segment.
     pub fn expect(&mut self, bytes: u64) {
         self.writer.expected = Some(bytes);
-    }
-
-    /// Returns an upper bound of the bytes that a write of these entries takes, including a hard
-    /// state of less than 128 bytes.
-    pub fn cost<'a>(entries: impl IntoIterator<Item = &'a Entry>) -> u64 {
-        let entries = entries.into_iter().map(|entry| entry_cost(&entry.payload));
-        MARK_LEN + 128 + entries.sum::<u64>()
     }
 
     /// Returns the last entry covered by the newest durable snapshot mark.

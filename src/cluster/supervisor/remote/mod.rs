@@ -187,7 +187,7 @@ impl Attachment {
         let options = ServerOptions { whom: "operators", max_connections: 64, limits };
         let server = Server::new(listen(&directory.supervisor_address()).map_err(failed)?, options);
         let (mut tasks, served) = (JoinSet::new(), supervisor.clone());
-        tasks.spawn_local(server.run(move || {
+        tasks.spawn_local(server.run(move |_| {
             capnp_rpc::new_client::<supervisor::Client, _>(SupervisorService(served.clone())).client
         }));
         tasks.spawn_local(supervisor.faults.clone().maintain_faults());

@@ -91,12 +91,7 @@ pub fn lease_id_range(began_unix_millis: u64) -> Range<u64> {
 }
 
 impl KeyPool {
-    /// Creates keys that begin with `prefix`. No other trial may have used this prefix or the names
-    /// in `leases`.
-    pub fn new(prefix: &str, leases: Range<u64>, workload: &Workload) -> KeyPool {
-        KeyPool::below(KeyPrefixes::of(prefix), leases, workload)
-    }
-
+    /// Creates keys below `prefixes`. No other trial may have used them, or the names in `leases`.
     pub(crate) fn below(prefixes: KeyPrefixes, leases: Range<u64>, workload: &Workload) -> KeyPool {
         let mut keys = KeyPool {
             prefixes,

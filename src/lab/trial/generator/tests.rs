@@ -7,7 +7,7 @@ use super::*;
 use kvraft_checker::history::{Found, TxnAction};
 
 fn keys(workload: &Workload) -> KeyPool {
-    KeyPool::new("t/", lease_id_range(1_700_000_000_000), workload)
+    KeyPool::below(super::keys::KeyPrefixes::of("t/"), lease_id_range(1_700_000_000_000), workload)
 }
 
 fn of(kinds: &[WorkloadKind], keys: u32) -> Workload {

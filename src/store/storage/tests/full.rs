@@ -1,6 +1,14 @@
 //! Tests of a full disk, which is temporary, and of a failed sync, which is final.
 
 use super::*;
+use crate::format::MARK_LEN;
+use crate::records::entry_cost;
+
+/// Returns an upper bound of the bytes that a write of these entries takes, including a hard state
+/// of less than 128 bytes.
+fn write_cost(entries: &[Entry]) -> u64 {
+    MARK_LEN + 128 + entries.iter().map(|entry| entry_cost(&entry.payload)).sum::<u64>()
+}
 
 fn at(millis: u64) -> Instant {
     Instant::from_millis(millis)
@@ -15,7 +23,7 @@ fn fill(log: &mut SegmentLog<MemoryDisk>, bytes: usize, now: Instant) -> u64 {
     let mut count = 0;
     while count < 500 {
         let persist = one(count + 1, count + 2, bytes);
-        if log.room() < SegmentLog::<MemoryDisk>::cost(&persist.entries) {
+        if log.room() < write_cost(&persist.entries) {
             break;
         }
         log.append(&persist);
@@ -163,7 +171,7 @@ fn large_writes_always_have_room() {
         while sent < stored + 2 {
             sent += 1;
             let persist = one(sent, sent + 1, 7_000);
-            let cost = SegmentLog::<MemoryDisk>::cost(&persist.entries);
+            let cost = write_cost(&persist.entries);
             assert!(log.room() >= cost || sent < 4, "write {sent}: room for {}", log.room());
             log.append(&persist);
             log.flush();
