@@ -287,8 +287,8 @@ impl<D: Disk> SegmentLog<D> {
     }
 
     /// Returns the number of bytes that are certain to fit beyond everything appended so far:
-    /// writes fit if the sum of their [costs](Self::cost) does not exceed it. It is at least about
-    /// half a segment, unless the disk is full ([`LogStatus::full`]) or still busy with an
+    /// writes fit if their records and the marks of their groups do not exceed it. It is at least
+    /// about half a segment, unless the disk is full ([`LogStatus::full`]) or still busy with an
     /// allocation. Callers must refuse client writes well before it reaches zero.
     pub fn room(&self) -> u64 {
         self.writer.room()

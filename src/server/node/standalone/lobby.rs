@@ -315,14 +315,13 @@ impl Lobby {
         let security = NodeSecurity::load(config, Some(&self.host.own))?;
         let peers = bind_peers(config, &security).await?;
         let waiting = self.waiting.clone();
-        let peers =
-            spawn(peers.run(move || {
-                capnp_rpc::new_client_from_rc::<peer::Client, _>(waiting.clone()).client
-            }));
+        let peers = spawn(peers.run(move |_| {
+            capnp_rpc::new_client_from_rc::<peer::Client, _>(waiting.clone()).client
+        }));
         let mut tasks = vec![peers];
         if let Some(address) = config.grpc.filter(|_| self.answers_clients) {
             let waiting = self.waiting.clone();
-            tasks.push(spawn(bind_native(address, &security).await?.run(move || {
+            tasks.push(spawn(bind_native(address, &security).await?.run(move |_| {
                 capnp_rpc::new_client_from_rc::<client::Client, _>(waiting.clone()).client
             })));
         }
