@@ -61,6 +61,7 @@ mod lie;
 mod message_summary;
 pub mod raft;
 mod role;
+pub mod roster;
 mod signed_command;
 mod signer;
 mod snapshot_transfer;

@@ -78,4 +78,6 @@ pub struct PeerStatus {
     pub in_flight: (usize, usize),
     /// The member has been behind at least since this time; `None` if it lacks no entry.
     pub behind_since: Option<Instant>,
+    /// True if the member recovers from a loss of data, so that its responses do not count.
+    pub is_recovering: bool,
 }

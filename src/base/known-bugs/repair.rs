@@ -52,4 +52,19 @@ family! {
          lacks acknowledged writes becomes the leader, and removes them everywhere."
         rule "a node that has lost a part of its log does not vote until it has that part again"
         seen "kvraft at 73e5af1; NATS 2.12.1 (Jepsen, 2025)",
+    413 RemovalCountsRecoveringVoter "removal-counts-recovering-voter"
+        "The guard of a removal counts a voter that recovers from a lost end. It permits the \
+         removal of a voter that the quorum needs, and nothing is committed any more."
+        rule "a change of the members begins only if the voters that count can commit it"
+        seen "kvraft at 794f372",
+    414 LeaderCountsRecoveringVoter "leader-counts-recovering-voter"
+        "A leader stays while its majority includes a voter that cannot finish its recovery. It \
+         commits nothing, and keeps a working majority from electing another leader."
+        rule "a leader steps down unless it hears a quorum of voters that count"
+        seen "kvraft at 794f372",
+    415 RepairDeletesLastCopy "repair-deletes-last-copy"
+        "A damaged node deletes the entries behind the damage, although its peers have lost them \
+         too."
+        rule "a repair keeps what it gives up until the node has caught up"
+        seen "kvraft at 794f372",
 }

@@ -100,6 +100,7 @@ impl Leader {
         }
         for progress in self.progress.values_mut() {
             progress.last_heard = progress.last_heard.map(|_| LATE);
+            progress.waiting_since = progress.waiting_since.map(|_| LATE);
             progress.catching_up.since = NOW;
             progress.commit_notice_due = None;
             progress.timeout_factor = 1;

@@ -104,8 +104,9 @@ use super::message::Message;
 use super::quorum::quorum;
 use super::recovery::UNKNOWN_VOTE;
 use super::state::{HardState, Raft, RoleState};
-use crate::{Configuration, Role};
-use kvraft_known_bugs::Bug;
+use crate::roster::{Absence, Roster};
+use crate::{Configuration, FaultModel, Role};
+use kvraft_known_bugs::{Bug, RepairBug};
 use kvraft_types::{Instant, LogIndex, NodeId, Term, WriteId};
 
 /// Role changes.
@@ -232,19 +233,34 @@ impl Raft {
     /// Steps down if no quorum has responded for an election timeout. The others may have elected
     /// another leader, and clients would wait for this one in vain (dissertation §6.2).
     pub(super) fn check_quorum(&mut self, now: Instant) {
-        let Some(leader) = self.leading() else { return };
-        let has_responded = |id: NodeId| match leader.progress.get(&id) {
-            // A new leader gives each follower a whole timeout for its first response.
-            Some(progress) => {
-                let silence = now.since(progress.last_heard.unwrap_or(leader.since));
-                silence < self.adaptive.response_timeout(id)
-            }
-            None => id == self.id(),
-        };
-        let hears_a_quorum = quorum(self.log.configuration(), has_responded);
-        if !hears_a_quorum && !self.has_bug(Bug::NoCheckQuorum) {
+        let commit_index = self.commit_index;
+        let Some(leader) = self.leading_mut() else { return };
+        let needed = commit_index.max(leader.first_of_term);
+        leader.progress.values_mut().for_each(|progress| progress.note_waiting(now, needed));
+
+        let absence = |id| self.absence_of(now, id);
+        let roster = Roster::new(FaultModel::Crash, self.log.configuration(), absence);
+        if !roster.has_quorum() && !self.has_bug(Bug::NoCheckQuorum) {
             self.become_follower(now, self.term(), None);
         }
+    }
+
+    /// Returns the reason why a leader should stop waiting for the member `id`.
+    ///
+    /// A [recovering](super::recovery) follower needs a leader to get its entries back. Once it has
+    /// them, it may wait for ever for the answer of a dead voter, and its responses commit nothing.
+    fn absence_of(&self, now: Instant, id: NodeId) -> Option<Absence> {
+        let leader = self.leading()?;
+        // The leader has no progress of its own.
+        let progress = leader.progress.get(&id)?;
+        let is_long_ago = |time| now.since(time) >= self.adaptive.response_timeout(id);
+        // A new leader gives each follower a whole timeout for its first response.
+        if is_long_ago(progress.last_heard.unwrap_or(leader.since)) {
+            return Some(Absence::Silent);
+        }
+        let is_ignored = self.config.bugs.is(RepairBug::LeaderCountsRecoveringVoter);
+        let is_stuck = progress.waiting_since.is_some_and(is_long_ago) && !is_ignored;
+        is_stuck.then_some(Absence::Repairing)
     }
 
     /// Returns true if `message` requests a vote against a leader that this server hears.

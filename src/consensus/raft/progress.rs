@@ -82,6 +82,9 @@ pub(super) struct Progress {
     /// Present while the follower [recovers](super::recovery): the index that counts for commits
     /// in place of `match_index`.
     pub(super) counted_index: Option<LogIndex>,
+    /// Time since which the follower recovers although it has the leader's committed entries.
+    #[serde(default)]
+    pub(super) waiting_since: Option<Instant>,
     /// Index of the next entry to send; always greater than `match_index`.
     pub next_index: LogIndex,
     pub state: State,
@@ -174,6 +177,7 @@ impl Progress {
         Progress {
             match_index: LogIndex(0),
             counted_index: None,
+            waiting_since: None,
             next_index,
             state: State::Probe { sent: false },
             acknowledged_round: 0,
@@ -223,6 +227,7 @@ impl Progress {
             state: self.state_name(),
             last_heard: self.last_heard,
             in_flight,
+            is_recovering: self.counted_index.is_some(),
             behind_since: (self.match_index < last).then_some(self.catching_up.since),
         }
     }
@@ -286,6 +291,12 @@ impl Progress {
         {
             self.match_index = LogIndex(0);
         }
+    }
+
+    /// Notes whether the follower still recovers although it has all entries up to `needed`.
+    pub(super) fn note_waiting(&mut self, now: Instant, needed: LogIndex) {
+        let waits = self.counted_index.is_some() && self.match_index >= needed;
+        self.waiting_since = waits.then(|| self.waiting_since.unwrap_or(now));
     }
 
     /// Notes any other response. It may be an old one from before the follower's loss.

@@ -394,9 +394,10 @@ impl Raft {
     }
 
     /// The leader takes the request as proof that this server has voted in no later term. A
-    /// [recovering](super::recovery) server knows that only when every voter has answered it.
+    /// [recovering](super::recovery) server cannot know that. Even the answers of all voters that
+    /// its log names prove nothing, because it may have lost a change of the members.
     fn send_read_index(&mut self, leader: NodeId, context: ReadContext) {
-        if self.recovery.as_ref().is_none_or(|recovery| self.silent_voters(recovery).is_empty()) {
+        if self.recovery.is_none() {
             self.send(leader, Message::ReadIndex { term: self.term(), context });
         }
     }
