@@ -12,7 +12,9 @@ use super::context::Context;
 use super::core_driver::CoreDriver;
 use super::divergence::DivergenceDetector;
 use super::forward::is_awaited;
+use super::member_requests::promote_enlisted;
 use super::pending::{Origin, PendingRequest};
+use super::quorum_guard::contact_timeout;
 use super::repair_responder::{EntryRequest, RepairResponder};
 use super::router::Router;
 use super::snapshot_check::SnapshotCheck;
@@ -72,7 +74,7 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
         Ok(ActiveReplica {
             driver: CoreDriver::new(&mut cx, core),
             log,
-            router: Router::new(now, &options),
+            router: Router::new(&options),
             upgrade: Upgrade::starting_at(now, heartbeat_interval),
             backlog: Backlog::new(options.apply_bytes),
             snapshots,
@@ -236,10 +238,13 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
         router.quota.maintain_alarm(cx);
         self.publisher.publish(cx).into_iter().for_each(|write| router.accept(cx, write));
         router.lessor.revoke_outdated(cx).into_iter().for_each(|write| router.accept(cx, write));
-        router.admin.enlisting.retain(|id, _| cx.pending.get(*id).is_some());
-        if let Some(deferred) = router.membership.take_due(cx) {
-            deferred.into_iter().for_each(|id| self.dispatch(id));
-            self.router.membership.promote(&mut self.cx, &self.driver.core.status());
+        if let Some(waiting) = router.membership.take_due(cx) {
+            for request_id in waiting {
+                let Self { cx, router, driver, .. } = self;
+                router.membership.begin(cx, &mut router.admin, &driver.core.status(), request_id);
+                self.run_core();
+            }
+            promote_enlisted(&mut self.cx, &self.driver.core.status());
             self.run_core();
         }
     }
@@ -269,7 +274,7 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
     fn on_peer_message(&mut self, from: NodeId, message: PeerMessage<C::Message>) {
         let Self { cx, router, log, responder, .. } = self;
         if cx.is_member(from) {
-            router.membership.heard(cx.now, from);
+            router.membership.heard(cx.now, from, contact_timeout(cx));
         }
         match message {
             PeerMessage::Consensus(message) => match C::log_bytes(&message) {

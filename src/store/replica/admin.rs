@@ -6,7 +6,8 @@
 //!
 //! - A transfer is complete when this replica sees another node lead a newer term.
 //! - A change of membership is complete when a configuration without outgoing voters is applied, at
-//!   or after the entry that began the change.
+//!   or after the entry that began the change. A new member that is to vote must also be
+//!   [enlisted](super::member_requests).
 //! - A snapshot is complete when a durable one covers everything that was applied at the time of
 //!   the request.
 //!
@@ -15,13 +16,13 @@
 //! Replicas never forward admin requests. Only the leader can transfer the leadership or change
 //! members, and any other replica names the leader in its refusal.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::Output;
 use super::context::Context;
-use kvraft_consensus::{Configuration, Consensus, Entry, Input, Payload, Proposal, Refusal};
-use kvraft_kv::{Command, Operation};
+use kvraft_consensus::{Configuration, Consensus, Entry, Input, Refusal};
+use kvraft_kv::Operation;
 use kvraft_protocol::{
     AdminRequest, AdminResult, MemberResult, RefusalReason, Response, unsupported,
 };
@@ -43,12 +44,8 @@ struct PendingAdmin {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Requester {
     Operator,
-    /// Client that has sent a [request](super::member_requests) to change this member. `enlist` is
-    /// true if the member is to become a voter.
-    Client {
-        node: NodeId,
-        enlist: bool,
-    },
+    /// Client that has sent a [request](super::member_requests) to change this member.
+    Client(NodeId),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,7 +53,8 @@ enum AdminGoal {
     /// Transfer of the leadership that began in this term.
     Transfer { to: Option<NodeId>, term: Term },
     /// Change of membership. `begun` is the entry that begins it, once that is in the log.
-    Change { begun: Option<(LogIndex, Term)> },
+    /// `enlist` is the new member, if it is to become a voter.
+    Change { begun: Option<(LogIndex, Term)>, enlist: Option<NodeId> },
     /// Snapshot of the state at this index or later.
     Snapshot { from: LogIndex },
 }
@@ -69,8 +67,6 @@ pub struct AdminRequests {
     shutdown_transfer: Option<RequestId>,
     /// Time until which requests may arrive from peers that did not know the successor yet.
     linger_until: Option<Instant>,
-    /// Members that are to become voters, by the request that waits for the entry.
-    pub(super) enlisting: BTreeMap<RequestId, NodeId>,
 }
 
 impl AdminRequests {
@@ -84,11 +80,21 @@ impl AdminRequests {
     }
 
     /// Records the entry that begins the change requested by `request_id`.
-    pub fn begun(&mut self, request_id: RequestId, index: LogIndex, term: Term) {
-        if let Some(PendingAdmin { goal: AdminGoal::Change { begun }, .. }) =
+    pub(super) fn begun(
+        &mut self,
+        cx: &mut Context<impl Consensus>,
+        request_id: RequestId,
+        index: LogIndex,
+        term: Term,
+    ) {
+        if let Some(PendingAdmin { goal: AdminGoal::Change { begun, enlist }, .. }) =
             self.pending.get_mut(&request_id)
         {
             *begun = Some((index, term));
+            // This entry follows in the same term, so it is never committed without the addition.
+            if let Some(node) = *enlist {
+                cx.propose(Operation::Enlist { node });
+            }
         }
     }
 
@@ -117,7 +123,9 @@ impl AdminRequests {
         }
         let goal = match &admin {
             AdminRequest::Transfer { to } => AdminGoal::Transfer { to: *to, term: cx.term },
-            AdminRequest::ChangeMembership { .. } => AdminGoal::Change { begun: None },
+            AdminRequest::ChangeMembership { .. } => {
+                AdminGoal::Change { begun: None, enlist: None }
+            }
             AdminRequest::TakeSnapshot => AdminGoal::Snapshot { from: cx.state.index() },
         };
         let (request_id, deadline) = (cx.pending.next_id(), cx.now + timeout);
@@ -144,8 +152,8 @@ impl AdminRequests {
         (node, enlist): (NodeId, bool),
         deadline: Instant,
     ) {
-        let (goal, requester) =
-            (AdminGoal::Change { begun: None }, Requester::Client { node, enlist });
+        let goal = AdminGoal::Change { begun: None, enlist: enlist.then_some(node) };
+        let requester = Requester::Client(node);
         let admin = PendingAdmin { reply_to: request, deadline, goal, requester };
         self.pending.insert(request_id, admin);
     }
@@ -227,41 +235,21 @@ impl AdminRequests {
         request_id: RequestId,
         result: AdminResult,
     ) {
-        match self.pending.remove(&request_id) {
-            Some(PendingAdmin { reply_to, requester: Requester::Operator, .. }) => {
-                cx.outputs.push(Output::OrderDone { ticket: reply_to, result });
-            }
-            Some(PendingAdmin {
-                reply_to, requester: Requester::Client { node, enlist }, ..
-            }) => {
-                self.answer_client(cx, reply_to, (node, enlist), result);
-            }
-            None => {}
-        }
-    }
-
-    /// Handles the result of a client's request.
-    fn answer_client(
-        &mut self,
-        cx: &mut Context<impl Consensus>,
-        request_id: RequestId,
-        (node, enlist): (NodeId, bool),
-        result: AdminResult,
-    ) {
+        let Some(PendingAdmin { reply_to, requester, .. }) = self.pending.remove(&request_id)
+        else {
+            return;
+        };
+        let Requester::Client(node) = requester else {
+            return cx.outputs.push(Output::OrderDone { ticket: reply_to, result });
+        };
         let response = match result {
-            AdminResult::Done(_) if enlist => {
-                let command = Command { session: None, operation: Operation::Enlist { node } };
-                self.enlisting.insert(request_id, node);
-                cx.proposals.push(Proposal { ticket: request_id, command: command.encode() });
-                return;
-            }
             AdminResult::Done(_) => Response::Member(MemberResult::Done { node }),
             AdminResult::Refused { leader, message } => {
                 Response::Refused { why: RefusalReason::NoLeader { leader }, message }
             }
             AdminResult::Unknown(why) => Response::Unknown(why),
         };
-        cx.finish(request_id, response);
+        cx.finish(reply_to, response);
     }
 
     /// Ends the requests for which `end` returns a result.
@@ -296,19 +284,23 @@ impl AdminRequests {
 
     /// Completes the changes of membership that end with `entry`.
     pub(super) fn applied(&mut self, cx: &mut Context<impl Consensus>, entry: &Entry) {
-        if self.pending.is_empty() {
+        if !self.pending.values().any(|admin| matches!(admin.goal, AdminGoal::Change { .. })) {
             return;
         }
+        let members = cx.state.configuration.clone();
+        let enlisted = BTreeSet::from_iter(cx.enlisted());
         self.finish_all(cx, |goal| {
-            let AdminGoal::Change { begun: Some((at, in_term)) } = goal else { return None };
+            let AdminGoal::Change { begun: Some((at, in_term)), enlist } = goal else {
+                return None;
+            };
             if *at == entry.index && *in_term != entry.term {
                 let message = "another leader took over and overwrote the entry of the change: \
                                nothing was changed";
                 return Some(AdminResult::Refused { leader: None, message: message.into() });
             }
-            let Payload::Configuration(members) = &entry.payload else { return None };
-            let is_done = *at <= entry.index && members.outgoing.is_empty();
-            is_done.then(|| AdminResult::Done(describe_members(members)))
+            let is_enlisted = enlist.is_none_or(|node| enlisted.contains(&node));
+            let is_done = *at <= entry.index && members.outgoing.is_empty() && is_enlisted;
+            is_done.then(|| AdminResult::Done(describe_members(&members)))
         });
     }
 
@@ -316,7 +308,7 @@ impl AdminRequests {
     /// `index`, so changes that began there can no longer be followed.
     pub(super) fn installed(&mut self, cx: &mut Context<impl Consensus>, index: LogIndex) {
         self.finish_all(cx, |goal| match goal {
-            AdminGoal::Change { begun: Some((at, _)) } if *at <= index => {
+            AdminGoal::Change { begun: Some((at, _)), .. } if *at <= index => {
                 let why = "this node received a snapshot that may or may not contain the change: \
                            check the member list";
                 Some(AdminResult::Unknown(why.into()))
@@ -372,11 +364,13 @@ fn timeout_result(goal: &AdminGoal) -> AdminResult {
         AdminGoal::Transfer { .. } => {
             "no other node became leader in time; the transfer may still happen".into()
         }
-        AdminGoal::Change { begun: Some((index, term)) } => format!(
+        AdminGoal::Change { begun: Some((index, term)), .. } => format!(
             "the change is in the log at index {index} of term {term}, but did not complete in \
              time: check the member list"
         ),
-        AdminGoal::Change { begun: None } => "the leader did not start the change in time".into(),
+        AdminGoal::Change { begun: None, .. } => {
+            "the leader did not start the change in time".into()
+        }
         AdminGoal::Snapshot { .. } => {
             "the snapshot was not durable in time; it is still in progress".into()
         }
@@ -401,9 +395,8 @@ fn describe_refusal(why: &Refusal) -> String {
 }
 
 fn describe_members(configuration: &Configuration) -> String {
-    let list = |ids: &std::collections::BTreeSet<NodeId>| {
-        ids.iter().map(NodeId::to_string).collect::<Vec<_>>().join(", ")
-    };
+    let list =
+        |ids: &BTreeSet<NodeId>| ids.iter().map(NodeId::to_string).collect::<Vec<_>>().join(", ");
     let voters = list(&configuration.voters);
     match configuration.learners.is_empty() {
         true => format!("the voters are {voters}"),

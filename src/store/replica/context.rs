@@ -100,6 +100,13 @@ impl<C: Consensus> Context<C> {
         others
     }
 
+    /// Returns the learners that are to become voters.
+    pub fn enlisted(&self) -> impl Iterator<Item = NodeId> {
+        let info = self.state.cluster_info();
+        let is_enlisted = |id: &NodeId| info.member(*id).is_some_and(|member| member.is_enlisted);
+        self.configuration.learners.iter().copied().filter(is_enlisted)
+    }
+
     /// True if the log can take `bytes` and keep its reserve.
     pub fn has_room(&self, bytes: usize) -> bool {
         bytes as u64 + self.options.log_reserve <= self.room

@@ -51,6 +51,7 @@ mod message;
 mod observation;
 mod options;
 pub mod pending;
+mod quorum_guard;
 pub mod quota;
 mod recent_responses;
 mod recorder;

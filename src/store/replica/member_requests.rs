@@ -1,17 +1,15 @@
 //! Changes of membership that etcd clients request from any member.
 //!
 //! # The problem
-//! An operator sends an [admin request](super::admin) to the leader, which carries it out if the
-//! core allows it. An etcd client contacts *any* member and does not choose the ID of a new member.
-//! It also expects the cluster to refuse changes that would put it at risk, such as adding a member
-//! to three of which one is down, or removing one of the only two that are up.
+//! An operator sends an [admin request](super::admin) to the leader. An etcd client contacts *any*
+//! member and does not choose the ID of a new member. It also expects etcd's refusals, such as that
+//! of a fourth member while one of three is down.
 //!
 //! # The rule
-//! A change is a [`Request`](kvraft_protocol::Request). So it reaches the leader like a write, and
-//! gets one true response. The leader checks it against its own view of the members: which ones are
-//! reachable and for how long, which ones have ever started (and
-//! [announced](super::attribute_publisher) themselves), and which ones are behind. It then requests
-//! the change like an operator.
+//! A change is a [`Request`]. So it reaches the leader like a write, and gets one true response.
+//! The leader applies etcd's rules, which ask for how long the members have been reachable, and
+//! which ones have ever started (and [announced](super::attribute_publisher) themselves). It then
+//! requests the change like an operator, so the same guard protects the quorum.
 //!
 //! - The ID of a new member is one above the highest ID ever used
 //!   ([`cluster_info`](kvraft_kv::cluster_info)).
@@ -19,9 +17,9 @@
 //!   its majority. An entry (`Enlist`) records that the member is to become a
 //!   voter, and the leader promotes it once it has caught up. Clients do not see it as a learner.
 //! - While other members are down, a member can be added only if the reachable voters are a
-//!   majority of all voters *including* the new one (`tolerates_new_voter`). So an operator who
-//!   replaces one dead member of five may add first and remove later. Of three members, the dead
-//!   one must be removed first. etcd gives the same answers.
+//!   majority of all voters *including* the new one. So an operator who replaces one dead member
+//!   of five may add first and remove later. Of three members, the dead one must be removed first.
+//!   etcd gives the same answers.
 //!
 //! # Why an addition costs no majority
 //! Of `n` voters, the leader needs `q(n) = n / 2 + 1` in reach, or it does not lead.
@@ -46,19 +44,15 @@ use std::time::Duration;
 use crate::admin::AdminRequests;
 use crate::context::{Context, invalid};
 use crate::pending::Stage;
+use crate::quorum_guard::roster;
 use kvraft_config::PeerUrls;
+use kvraft_consensus::roster::{Absence, Member, MemberRole, Roster};
 use kvraft_consensus::{
     Configuration, Consensus, FaultModel, Input, MembershipChange, Refusal, Status,
 };
-use kvraft_kv::Member;
 use kvraft_kv::cluster_info::ClusterInfo;
-use kvraft_protocol::{MemberRefusal, MemberRequest, MemberResult, Response};
+use kvraft_protocol::{MemberRefusal, MemberRequest, MemberResult, Request, Response};
 use kvraft_types::{Instant, NodeId, RequestId};
-
-/// Time after its last message during which a member counts as reachable. The longer of the
-/// duration and the number of heartbeats applies.
-const CONTACT_TIMEOUT: Duration = Duration::from_secs(1);
-const CONTACT_HEARTBEATS: u32 = 3;
 
 /// Time for which members must have been reachable before another one is added, as in etcd.
 const HEALTHY_FOR: Duration = Duration::from_secs(5);
@@ -79,43 +73,41 @@ pub struct Reachability {
     last: Instant,
 }
 
-/// Reachability of the other members, and delayed requests.
-#[derive(Clone, Debug)]
+/// Reachability of the other members, and the requests that wait for the leader's decision.
+#[derive(Clone, Debug, Default)]
 pub struct Membership {
     reach: BTreeMap<NodeId, Reachability>,
-    /// Requests that another change delays, to be retried.
-    deferred: BTreeSet<RequestId>,
-
-    contact_timeout: Duration,
+    waiting: BTreeSet<RequestId>,
+    /// Time of the next decision.
     next: Instant,
 }
 
 impl Membership {
-    /// Creates the state of a replica that starts at `now` and has the given heartbeat interval.
-    pub fn starting_at(now: Instant, heartbeat: Duration) -> Membership {
-        let (reach, deferred) = Default::default();
-        let contact_timeout = CONTACT_TIMEOUT.max(heartbeat * CONTACT_HEARTBEATS);
-        Membership { reach, deferred, contact_timeout, next: now }
-    }
-
-    /// Records that a message from `node` has arrived.
-    pub fn heard(&mut self, now: Instant, node: NodeId) {
+    /// Records that a message from `node` has arrived. A gap beyond `timeout` is an interruption.
+    pub fn heard(&mut self, now: Instant, node: NodeId, timeout: Duration) {
         let reach = self.reach.entry(node).or_insert(Reachability { since: now, last: now });
-        if now.since(reach.last) > self.contact_timeout {
+        if now.since(reach.last) > timeout {
             reach.since = now;
         }
         reach.last = now;
     }
 
-    /// Carries out a client's change of membership on the leader.
+    /// Lets the leader decide a client's request at the end of this turn.
+    pub(super) fn queue(&mut self, cx: &mut Context<impl Consensus>, request_id: RequestId) {
+        self.defer(cx, request_id);
+        self.next = cx.now;
+    }
+
+    /// Carries out a client's change of membership on the leader, whose core has `status`.
     pub(super) fn begin<C: Consensus>(
         &mut self,
         cx: &mut Context<C>,
         admin: &mut AdminRequests,
+        status: &Status,
         request_id: RequestId,
-        request: &MemberRequest,
     ) {
         let Some(pending) = cx.pending.get(request_id) else { return };
+        let Request::Member(request) = &pending.request else { return };
         let deadline = pending.deadline;
         let view = LeaderView {
             now: cx.now,
@@ -124,7 +116,7 @@ impl Membership {
             configuration: &cx.configuration,
             cluster_info: cx.state.cluster_info(),
             reach: &self.reach,
-            contact_timeout: self.contact_timeout,
+            roster: roster(cx, status),
         };
         // An uncommitted change may still be undone, so no decision may rest on it.
         if cx.configuration != cx.state.configuration || !cx.configuration.outgoing.is_empty() {
@@ -151,11 +143,10 @@ impl Membership {
         }
     }
 
-    /// Delays a request until another change is complete.
+    /// Delays a request until the next decision.
     fn defer(&mut self, cx: &mut Context<impl Consensus>, request_id: RequestId) {
         cx.pending.advance(request_id, Stage::Waiting);
-        self.deferred.insert(request_id);
-        self.next = self.next.max(cx.now + POLL_INTERVAL);
+        self.waiting.insert(request_id);
     }
 
     /// Handles the core's refusal of a client's request. Returns one that any request could get.
@@ -177,40 +168,37 @@ impl Membership {
         None
     }
 
-    /// Time at which this replica must retry delayed requests or promote learners, if there are
-    /// any.
+    /// Time at which this replica must decide requests or promote learners, if there are any.
     pub(super) fn next_deadline(&self, cx: &Context<impl Consensus>) -> Option<Instant> {
         let leads = cx.leads();
-        let waits = !self.deferred.is_empty() || enlisted(cx).next().is_some();
+        let waits = !self.waiting.is_empty() || cx.enlisted().next().is_some();
         (leads && waits).then_some(self.next)
     }
 
-    /// Returns the delayed requests, if it is time to retry them and to promote a learner.
+    /// Returns the waiting requests, if it is time to decide them and to promote a learner.
     pub(super) fn take_due(
         &mut self,
         cx: &mut Context<impl Consensus>,
     ) -> Option<BTreeSet<RequestId>> {
         if !cx.leads() {
-            self.deferred.clear();
+            self.waiting.clear();
         }
         self.next_deadline(cx).filter(|deadline| *deadline <= cx.now)?;
         self.next = cx.now + POLL_INTERVAL;
-        Some(std::mem::take(&mut self.deferred))
+        Some(std::mem::take(&mut self.waiting))
     }
+}
 
-    /// Promotes a learner that seems to have caught up. The core makes the final decision.
-    pub(super) fn promote(&mut self, cx: &mut Context<impl Consensus>, status: &Status) {
-        let has_caught_up = |node: &NodeId| {
-            status.peers.get(node).is_some_and(|peer| {
-                let heard =
-                    peer.last_heard.is_some_and(|at| cx.now.since(at) <= self.contact_timeout);
-                heard && peer.match_index >= status.commit_index
-            })
-        };
-        let Some(node) = enlisted(cx).find(has_caught_up) else { return };
-        let changes = vec![MembershipChange::Promote { node }];
-        cx.inputs.push_back(Input::ChangeMembership { ticket: cx.pending.next_id(), changes });
-    }
+/// Promotes an enlisted learner that seems to have caught up. The core makes the final decision.
+pub(super) fn promote_enlisted(cx: &mut Context<impl Consensus>, status: &Status) {
+    let roster = roster(cx, status);
+    let has_caught_up = |node: &NodeId| {
+        roster.member(*node).is_some_and(|member| member.absence.is_none())
+            && status.peers.get(node).is_some_and(|peer| peer.match_index >= status.commit_index)
+    };
+    let Some(node) = cx.enlisted().find(has_caught_up) else { return };
+    let changes = vec![MembershipChange::Promote { node }];
+    cx.inputs.push_back(Input::ChangeMembership { ticket: cx.pending.next_id(), changes });
 }
 
 /// Leader's view of the members.
@@ -221,7 +209,7 @@ struct LeaderView<'a> {
     configuration: &'a Configuration,
     cluster_info: &'a ClusterInfo,
     reach: &'a BTreeMap<NodeId, Reachability>,
-    contact_timeout: Duration,
+    roster: Roster,
 }
 
 /// Steps that carry out a request.
@@ -236,8 +224,7 @@ struct ChangePlan {
 
 impl LeaderView<'_> {
     fn is_member(&self, id: NodeId) -> bool {
-        let Configuration { voters, learners, .. } = self.configuration;
-        voters.contains(&id) || learners.contains(&id)
+        self.roster.member(id).is_some()
     }
 
     fn is_enlisted(&self, id: NodeId) -> bool {
@@ -252,23 +239,25 @@ impl LeaderView<'_> {
     }
 
     fn is_started(&self, id: NodeId) -> bool {
-        self.cluster_info.member(id).is_some_and(|Member { name, .. }| !name.is_empty())
+        self.cluster_info.member(id).is_some_and(|member| !member.name.is_empty())
     }
 
-    fn is_reachable(&self, id: NodeId) -> bool {
-        let lately = |reach: &Reachability| self.now.since(reach.last) <= self.contact_timeout;
-        id == self.own || self.reach.get(&id).is_some_and(lately)
+    fn is_present(&self, id: NodeId) -> bool {
+        self.roster.member(id).is_some_and(|member| member.absence.is_none())
     }
 
     fn is_healthy(&self, id: NodeId) -> bool {
         let long = |reach: &Reachability| self.now.since(reach.since) >= HEALTHY_FOR;
-        id == self.own || (self.is_reachable(id) && self.reach.get(&id).is_some_and(long))
+        id == self.own || (self.is_present(id) && self.reach.get(&id).is_some_and(long))
     }
 
-    /// True if the started members of `voters`, and `more` others, are a quorum of `all`.
-    fn has_started(&self, voters: &BTreeSet<NodeId>, more: usize, all: usize) -> bool {
-        let started = voters.iter().filter(|id| self.is_started(**id)).count();
-        self.model.is_quorum(started + more, all)
+    /// True if `voters` would have a quorum in which only the `selected` ones count.
+    fn has_quorum(&self, voters: &BTreeSet<NodeId>, selected: impl Fn(NodeId) -> bool) -> bool {
+        let describe = |&node| {
+            let absence = (!selected(node)).then_some(Absence::Silent);
+            Member { node, role: MemberRole::Voter, absence }
+        };
+        Roster::of(self.model, voters.iter().map(describe).collect()).has_quorum()
     }
 
     fn address_of(&self, id: NodeId) -> Option<&String> {
@@ -303,36 +292,31 @@ impl LeaderView<'_> {
         }
     }
 
-    /// True if the reachable voters are a quorum even if a new voter never starts. A cluster of
-    /// one may always add a second member, because no other member could.
-    fn tolerates_new_voter(&self, voters: &BTreeSet<NodeId>) -> bool {
-        let healthy = voters.iter().filter(|id| self.is_healthy(**id)).count();
-        voters.len() == 1 || self.model.is_quorum(healthy, voters.len() + 1)
-    }
-
     fn plan_addition(&self, address: &str, learner: bool) -> Result<ChangePlan, MemberRefusal> {
-        let voters = self.voters();
-        let started = voters.iter().filter(|id| self.is_started(**id)).count();
+        let members = self.configuration.members();
+        let last = members.last().copied().unwrap_or_default().max(self.cluster_info.last_member());
+        let node = NodeId(last.0.checked_add(1).ok_or(MemberRefusal::TooManyMembers)?);
+        let mut voters = self.voters();
+        let learners = members.len() - voters.len();
         // A cluster of one may add a second member, because no other member could.
-        let alone = voters.len() == 1 && started == 1;
-        if !learner && !alone && !self.has_started(&voters, 0, voters.len() + 1) {
+        let is_alone = voters.len() == 1;
+        voters.insert(node);
+        let may_start_second = is_alone && self.is_started(self.own);
+        if !learner && !may_start_second && !self.has_quorum(&voters, |id| self.is_started(id)) {
             return Err(MemberRefusal::NotEnoughStarted);
         }
-        if !self.tolerates_new_voter(&voters) {
+        if !is_alone && !self.has_quorum(&voters, |id| self.is_healthy(id)) {
             return Err(MemberRefusal::Unhealthy);
         }
         if self.is_taken(address, None) {
             return Err(MemberRefusal::AddressExists);
         }
-        let members = self.configuration.members();
-        if learner && members.len() - voters.len() >= MAX_LEARNERS {
+        if learner && learners >= MAX_LEARNERS {
             return Err(MemberRefusal::TooManyLearners);
         }
         if members.len() >= MAX_MEMBERS {
             return Err(MemberRefusal::TooManyMembers);
         }
-        let last = members.last().copied().unwrap_or_default().max(self.cluster_info.last_member());
-        let node = NodeId(last.0.checked_add(1).ok_or(MemberRefusal::TooManyMembers)?);
         let change = MembershipChange::AddLearner { node, address: address.to_owned() };
         Ok(ChangePlan { node, change: Some(change), enlist: !learner })
     }
@@ -341,42 +325,28 @@ impl LeaderView<'_> {
         if !self.is_member(node) {
             return Err(MemberRefusal::NotFound);
         }
-        let voters = self.voters();
-        if voters.contains(&node) {
+        let mut voters = self.voters();
+        if !voters.insert(node) {
             return Err(MemberRefusal::NotLearner);
         }
-        if !self.is_reachable(node) {
+        if !self.is_present(node) {
             return Err(MemberRefusal::NotCaughtUp);
         }
-        if !self.has_started(&voters, 1, voters.len() + 1) {
+        if !self.has_quorum(&voters, |id| id == node || self.is_started(id)) {
             return Err(MemberRefusal::NotEnoughStarted);
         }
         Ok(ChangePlan::of(node, Some(MembershipChange::Promote { node })))
     }
 
     fn plan_removal(&self, node: NodeId) -> Result<ChangePlan, MemberRefusal> {
-        let plan = ChangePlan::of(node, Some(MembershipChange::Remove { node }));
         if !self.is_member(node) {
             return Err(MemberRefusal::NotFound);
         }
         let mut voters = self.voters();
-        let all = voters.len();
-        if !voters.remove(&node) {
-            return Ok(plan);
-        }
-        if voters.is_empty() || !self.has_started(&voters, 0, voters.len()) {
+        if voters.remove(&node) && !self.has_quorum(&voters, |id| self.is_started(id)) {
             return Err(MemberRefusal::NotEnoughStarted);
         }
-        // An unreachable member is not part of the working majority.
-        if !self.is_reachable(node) {
-            return Ok(plan);
-        }
-        let healthy = voters.iter().filter(|id| self.is_healthy(**id)).count()
-            + usize::from(self.is_healthy(node));
-        if !self.model.is_quorum(healthy.saturating_sub(1), all - 1) {
-            return Err(MemberRefusal::Unhealthy);
-        }
-        Ok(plan)
+        Ok(ChangePlan::of(node, Some(MembershipChange::Remove { node })))
     }
 }
 
@@ -384,13 +354,6 @@ impl ChangePlan {
     fn of(node: NodeId, change: Option<MembershipChange>) -> ChangePlan {
         ChangePlan { node, change, enlist: false }
     }
-}
-
-/// Returns the learners that are to become voters.
-fn enlisted(cx: &Context<impl Consensus>) -> impl Iterator<Item = NodeId> {
-    let info = cx.state.cluster_info();
-    let enlisted = |id: &&NodeId| info.member(**id).is_some_and(|member| member.is_enlisted);
-    cx.configuration.learners.iter().filter(enlisted).copied()
 }
 
 #[cfg(test)]

@@ -12,15 +12,18 @@ use super::latency_samples::MAX_SAMPLES;
 use super::lessor::Lessor;
 use super::member_requests::Membership;
 use super::pending::{Origin, PendingRequest, Stage};
+use super::quorum_guard::{self, Objection};
 use super::quota::QuotaGuard;
 use super::result_window::ResultWindow;
 use super::start_barrier::StartBarrier;
 use kvraft_consensus::{Consensus, Entry, Input, Payload, Proposal, Refusal};
 use kvraft_known_bugs::AccessBug;
+use kvraft_kv::AppliedState;
 use kvraft_kv::auth::{EntryResult, Envelope};
-use kvraft_kv::{AppliedState, OperationResult};
-use kvraft_protocol::{Consistency, MemberRequest, MemberResult, RefusalReason, Request, Response};
-use kvraft_types::{Instant, LogIndex, NodeId, RequestId, Term};
+use kvraft_protocol::{
+    Consistency, MemberRefusal, MemberRequest, MemberResult, RefusalReason, Request, Response,
+};
+use kvraft_types::{LogIndex, NodeId, RequestId, Term};
 
 /// Passes each request, and each answer of the core, to the part that handles it.
 pub struct Router {
@@ -34,9 +37,8 @@ pub struct Router {
 }
 
 impl Router {
-    pub fn new(now: Instant, options: &Options) -> Router {
-        let (barrier, forwards, lessor, admin) = Default::default();
-        let membership = Membership::starting_at(now, options.consensus.heartbeat_interval);
+    pub fn new(options: &Options) -> Router {
+        let (barrier, forwards, lessor, admin, membership) = Default::default();
         Router {
             barrier,
             quota: QuotaGuard::of(options.quota),
@@ -143,7 +145,7 @@ impl Router {
         term: Term,
     ) {
         if self.admin.knows(request_id) {
-            return self.admin.begun(request_id, index, term);
+            return self.admin.begun(cx, request_id, index, term);
         }
         cx.counters.proposals_accepted += 1;
         self.lessor.accepted(request_id, index);
@@ -169,6 +171,23 @@ impl Router {
         } else {
             self.request_refused(cx, request_id, why);
         }
+    }
+
+    /// Refuses a change of the members that the [guard](quorum_guard) has kept from the core.
+    pub fn change_refused(
+        &mut self,
+        cx: &mut Context<impl Consensus>,
+        request_id: RequestId,
+        objection: Objection,
+    ) {
+        let Objection::NoQuorum(absent) = objection else {
+            return self.refused(cx, request_id, Refusal::ChangeUnderWay);
+        };
+        if let Some(request) = self.admin.take_client_request(request_id) {
+            let refused = MemberResult::Refused(MemberRefusal::Unhealthy);
+            return cx.finish(request, Response::Member(refused));
+        }
+        self.refused(cx, request_id, Refusal::Invalid(quorum_guard::explain(&absent)));
     }
 
     /// Ends the requests that a received snapshot covers.
@@ -219,10 +238,7 @@ impl Router {
                 cx.pending.advance(request_id, Stage::Proposing);
                 cx.proposals.push(Proposal { ticket: request_id, command });
             }
-            (Some(id), Request::Member(change)) if id == cx.id => {
-                let change = change.clone();
-                self.membership.begin(cx, &mut self.admin, request_id, &change);
-            }
+            (Some(id), Request::Member(_)) if id == cx.id => self.membership.queue(cx, request_id),
             // Two nodes that take each other for the leader would pass a request back and forth.
             (Some(to), _) if !is_forwarded => self.forward(cx, request_id, to),
             (leader, _) if is_forwarded => cx.finish(request_id, no_leader(leader)),
@@ -293,10 +309,6 @@ impl Router {
         if self.lessor.refused(cx, request_id) {
             return;
         }
-        if self.admin.enlisting.remove(&request_id).is_some() {
-            cx.finish(request_id, promotion_unknown());
-            return;
-        }
         match why {
             Refusal::NotLeader { leader } => cx.retry_with_next_leader(request_id, leader),
             Refusal::ChangeUnderWay
@@ -356,7 +368,6 @@ impl Router {
         }
         cx.pending.unapplied.applied(index);
         for (proposed_in, request_id) in cx.pending.proposed_at(index) {
-            let enlisted = self.admin.enlisting.remove(&request_id);
             // Entries with the same index and term are the same entry (Log Matching, figure 3).
             // Only now is the write on a majority of disks, so only now is it acknowledged.
             let is_own_entry = proposed_in == term;
@@ -370,29 +381,14 @@ impl Router {
                         &pending.request,
                         Request::Write { command } if Envelope::is_present(command)
                     );
-                    let response = match (enlisted, result.outcome().map(|outcome| &outcome.effect))
-                    {
-                        (None, _) => Response::Written(result.encode(index, had_envelope)),
-                        (Some(node), Some(OperationResult::Enlisted)) => {
-                            Response::Member(MemberResult::Done { node })
-                        }
-                        (Some(_), _) => promotion_unknown(),
-                    };
-                    cx.finish(request_id, response);
+                    cx.finish(request_id, Response::Written(result.encode(index, had_envelope)));
                 }
-                _ if enlisted.is_some() => cx.finish(request_id, promotion_unknown()),
                 // Another leader's entry is committed at this index, so this command never will be.
                 _ => cx.finish(request_id, no_leader(cx.known_leader.map(|(id, _)| id))),
             }
         }
         self.admin.applied(cx, entry);
     }
-}
-
-/// Returns the response for a member that was added but may remain a learner.
-fn promotion_unknown() -> Response {
-    let why = "the member was added, but it may not become a voter: check the member list";
-    Response::Unknown(why.into())
 }
 
 fn answer_query(state: &AppliedState, query: &[u8]) -> Response {

@@ -3,7 +3,7 @@
 use super::ActiveReplica;
 use crate::repair_responder::ReadRecipient;
 use crate::snapshot_notice::SnapshotNotice;
-use crate::{Fatal, Observation, Output};
+use crate::{Fatal, Observation, Output, quorum_guard};
 use kvraft_consensus::{Consensus, Effect, Entry, Input, Payload, Persist};
 use kvraft_kv::auth::EntryResult;
 use kvraft_storage::{Disk, LogEvent};
@@ -17,6 +17,12 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
     /// Steps the core and carries out its effects until no input is left.
     pub(super) fn run_core(&mut self) {
         while let Some(input) = self.cx.inputs.pop_front() {
+            if let Input::ChangeMembership { ticket, changes } = &input
+                && let Err(objection) = quorum_guard::check(&self.cx, self.core(), changes)
+            {
+                self.router.change_refused(&mut self.cx, *ticket, objection);
+                continue;
+            }
             let effects = self.driver.step(&mut self.cx, input);
             if self.cx.leads() {
                 self.router.forwards.first_led.get_or_insert(self.cx.term);

@@ -5,6 +5,8 @@ use kvraft_kv::version::LATEST_VERSION;
 use kvraft_kv::{Announcement, Command, Operation, StateMachine};
 use kvraft_types::LogIndex;
 
+const CONTACT_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// Cluster as seen by its leader, node 1.
 struct Fixture {
     configuration: Configuration,
@@ -26,7 +28,7 @@ impl Fixture {
         };
         let mut machine = StateMachine::new();
         (2..=LATEST_VERSION).for_each(|to| apply(&mut machine, Operation::RaiseVersion { to }));
-        let membership = Membership::starting_at(Instant::default(), Duration::from_millis(50));
+        let membership = Membership::default();
         let mut fixture = Fixture { configuration, machine, membership, now: Instant::default() };
         voters.iter().chain(learners).for_each(|id| fixture.start(*id));
         fixture.advance(10_000, &[]);
@@ -40,7 +42,7 @@ impl Fixture {
             self.now = self.now + Duration::from_millis(100);
             for id in self.configuration.members() {
                 if !silent.contains(&id.0) {
-                    self.membership.heard(self.now, id);
+                    self.membership.heard(self.now, id, CONTACT_TIMEOUT);
                 }
             }
         }
@@ -53,6 +55,11 @@ impl Fixture {
     }
 
     fn plan(&self, request: &MemberRequest) -> Result<ChangePlan, MemberRefusal> {
+        let absence = |id| {
+            let reach = self.membership.reach.get(&id);
+            let is_heard = reach.is_some_and(|reach| self.now.since(reach.last) <= CONTACT_TIMEOUT);
+            (!is_heard).then_some(Absence::Silent)
+        };
         let view = LeaderView {
             model: FaultModel::Crash,
             now: self.now,
@@ -60,7 +67,7 @@ impl Fixture {
             configuration: &self.configuration,
             cluster_info: self.machine.cluster_info(),
             reach: &self.membership.reach,
-            contact_timeout: self.membership.contact_timeout,
+            roster: Roster::new(FaultModel::Crash, &self.configuration, absence),
         };
         view.plan(request)
     }
@@ -164,16 +171,12 @@ fn duplicate_addresses_and_too_many_members_are_refused() {
 }
 
 #[test]
-fn a_member_needed_for_the_quorum_is_not_removed() {
-    let mut fixture = Fixture::of(&[1, 2, 3], &[4]);
+fn a_removal_needs_a_quorum_of_started_members() {
+    let fixture = Fixture::of(&[1, 2, 3], &[4]);
     for id in 1..=4 {
         assert_eq!(fixture.remove(id), None);
     }
     assert_eq!(fixture.remove(7), Some(MemberRefusal::NotFound));
-    fixture.advance(3_000, &[3]);
-    assert_eq!(fixture.remove(2), Some(MemberRefusal::Unhealthy), "two are needed of two");
-    assert_eq!(fixture.remove(3), None, "it is not part of the working majority");
-    assert_eq!(fixture.remove(4), None, "a learner is never needed");
     assert_eq!(Fixture::of(&[1], &[]).remove(1), Some(MemberRefusal::NotEnoughStarted));
     let mut fresh = Fixture::of(&[1], &[]);
     fresh.configuration.voters.insert(NodeId(2));

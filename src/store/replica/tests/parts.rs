@@ -55,7 +55,7 @@ fn an_upgrade_waits_for_the_report_of_every_member() {
 #[test]
 fn the_barrier_is_requested_again_after_a_refusal_and_passed_at_its_index() {
     let cx = &mut leader(1);
-    let mut router = router::Router::new(cx.now, &cx.options);
+    let mut router = router::Router::new(&cx.options);
     router.barrier.request(cx);
     let first = requested_read(cx);
     router.refused(cx, first, Refusal::Busy);
