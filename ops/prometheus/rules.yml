@@ -29,11 +29,12 @@ groups:
           floor(cluster:kvraft_voters:max * 2 / 3) + 1 and on (cluster) kvraft_byzantine == 1
             or floor(cluster:kvraft_voters:max / 2) + 1
 
-      # Voters that respond to scrapes.
+      # Voters that respond to scrapes, and are not under repair.
       - record: cluster:kvraft_voters_answering:sum
         expr: |
-          sum by (cluster) (1 - etcd_server_is_learner unless up == 0)
-            or 0 * count by (cluster) (up{job="kvraft-node"})
+          sum by (cluster) (
+            1 - etcd_server_is_learner unless up == 0 unless kvraft_log_repair_missing_entries > 0
+          ) or 0 * count by (cluster) (up{job="kvraft-node"})
 
       # 1 if a quorum of the voters responds. If no node responds, the number of voters is
       # unknown, so the `or` clause supplies a 0.

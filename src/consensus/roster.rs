@@ -64,6 +64,29 @@ pub enum Absence {
     Other,
 }
 
+impl Absence {
+    /// Returns words that continue "node 3".
+    pub fn describe(self) -> &'static str {
+        match self {
+            Absence::Down => "is down",
+            Absence::Paused => "is paused",
+            Absence::Silent => "does not answer",
+            Absence::Starting => "is starting",
+            Absence::Repairing => "is under repair",
+            Absence::DiskFull => "has a full disk",
+            Absence::Stalled => "is stalled",
+            Absence::Behind => "is behind",
+            Absence::Lying => "lies",
+            Absence::Other => "does not count",
+        }
+    }
+
+    /// Returns true if the member runs with intact data, and may count again at any moment.
+    pub fn is_passing(self) -> bool {
+        matches!(self, Absence::Behind | Absence::Stalled)
+    }
+}
+
 /// Description of one member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
@@ -122,6 +145,11 @@ impl Roster {
         Roster { model, members, cuts: BTreeSet::new() }
     }
 
+    /// Returns the faults that the group tolerates.
+    pub fn model(&self) -> FaultModel {
+        self.model
+    }
+
     /// Returns all members, including learners.
     pub fn members(&self) -> &[Member] {
         &self.members
@@ -152,6 +180,16 @@ impl Roster {
     pub fn after(&self, changes: impl IntoIterator<Item = Change>) -> Roster {
         let mut roster = self.clone();
         changes.into_iter().for_each(|change| roster.apply(change));
+        roster
+    }
+
+    /// Returns the roster after the return of each member with an absence that `ends`.
+    #[must_use]
+    pub fn after_return(&self, ends: impl Fn(Absence) -> bool) -> Roster {
+        let mut roster = self.clone();
+        for member in &mut roster.members {
+            member.absence.take_if(|absence| ends(*absence));
+        }
         roster
     }
 

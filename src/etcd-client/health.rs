@@ -11,6 +11,7 @@ use super::scrape::Metrics;
 use super::survey::{Contact, Survey, SurveyedMember};
 use super::{Client, Error, Kind, Options, pb};
 use kvraft_consensus::FaultModel;
+use kvraft_consensus::roster::Absence;
 use kvraft_health::{
     ClusterObservation, Condition, DatabaseSize, HealthReport, MemberObservation, Silence,
 };
@@ -38,11 +39,11 @@ pub async fn judge(survey: &Survey, tls: Option<&Credentials>) -> HealthReport {
         }
         Err(why) => Some(observe_silent(&member.listed, why, &witnesses)),
     };
-    let voters = survey.members.iter().filter(|member| !member.listed.is_learner);
     kvraft_health::judge(&ClusterObservation {
         model: FaultModel::Crash,
         leader: survey.leadership().0,
-        voters: voters.map(|member| NodeId(member.listed.id)).collect(),
+        configuration: survey.configuration(),
+        joining: Vec::new(),
         members: survey.members.iter().filter_map(observation).collect(),
         has_served_read: witnesses.iter().any(|witness| witness.has_served_read),
     })
@@ -88,21 +89,15 @@ async fn observe(survey: &Survey, contact: &Contact, tls: Option<&Credentials>) 
         state,
         metrics_of(survey, contact, tls)
     );
+    let has_served_read = not_ready.is_none() && !contact.status.is_learner;
     let condition = Condition {
+        not_ready,
         alarms: alarms_in(&contact.status.errors.concat()),
         state,
         database: database_size(contact, metrics.as_ref()),
         ..Condition::default()
     };
-    let has_served_read = not_ready.is_none() && !contact.status.is_learner;
-    let observation = MemberObservation {
-        node: contact.node(),
-        not_ready,
-        should_run: true,
-        is_disk_full: false,
-        condition: Some(condition),
-        silence: None,
-    };
+    let observation = MemberObservation::answering(contact.node(), condition);
     Witness { observation, metrics, has_served_read }
 }
 
@@ -112,27 +107,23 @@ fn observe_silent(member: &pb::Member, why: &str, witnesses: &[Witness]) -> Memb
     };
     let has_never_started = member.client_ur_ls.is_empty();
     let is_lost = has_never_started || (!witnesses.is_empty() && witnesses.iter().all(has_lost_it));
-    MemberObservation {
-        node: NodeId(member.id),
-        not_ready: Some(format!("unresponsive ({why})")),
-        should_run: true,
-        is_disk_full: false,
-        condition: None,
-        silence: Some(if is_lost { Silence::Confirmed } else { Silence::Unconfirmed }),
-    }
+    let silence = Some(if is_lost { Silence::Confirmed } else { Silence::Unconfirmed });
+    let detail = format!("unresponsive ({why})");
+    let absent = MemberObservation::absent(NodeId(member.id), Absence::Silent, detail);
+    MemberObservation { silence, ..absent }
 }
 
 /// A member names its leader even while its disk hangs or its messages are lost, so it must also
 /// answer a linearizable read.
 async fn why_not_ready(contact: &Contact, leader: Option<NodeId>) -> Option<String> {
     if Some(NodeId(contact.status.leader)) != leader {
-        return Some("not caught up (it does not follow a leader)".to_owned());
+        return Some("it does not follow a leader".to_owned());
     }
     if contact.status.is_learner {
         return None;
     }
     let error = prove_quorum(&contact.client).await.err()?;
-    Some(format!("not caught up (a linearizable read failed: {})", error.text))
+    Some(format!("a linearizable read failed: {}", error.text))
 }
 
 async fn metrics_of(

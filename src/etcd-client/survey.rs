@@ -11,6 +11,7 @@ use futures::future::{join_all, select_ok};
 
 use super::{Client, Code, Error, Kind, Options, pb};
 use crate::reason::Reason;
+use kvraft_consensus::Configuration;
 use kvraft_kv::auth::AuthError;
 use kvraft_net::tls::Credentials;
 use kvraft_types::NodeId;
@@ -168,6 +169,18 @@ impl Survey {
             }
         }
         answers
+    }
+
+    /// Returns the listed members, without their addresses.
+    pub fn configuration(&self) -> Configuration {
+        let with_role = |is_learner| {
+            let listed = self.members.iter().map(|member| &member.listed);
+            listed
+                .filter(|member| member.is_learner == is_learner)
+                .map(|member| NodeId(member.id))
+                .collect()
+        };
+        Configuration { voters: with_role(false), learners: with_role(true), ..Default::default() }
     }
 
     /// Returns the members that have answered.

@@ -107,6 +107,29 @@ tests:
                 until a majority is back.
               runbook: ops/runbooks/quorum-loss.md
 
+  - name: a voter under repair responds, but does not count
+    interval: 1m
+    input_series:
+      - series: 'up{job="kvraft-node", instance="n1", cluster="demo", node="1"}'
+        values: '1x5'
+      - series: 'kvraft_voters{job="kvraft-node", instance="n1", cluster="demo", node="1"}'
+        values: '1x5'
+      - series: 'etcd_server_is_learner{job="kvraft-node", instance="n1", cluster="demo", node="1"}'
+        values: '0x5'
+      - series: 'kvraft_log_repair_missing_entries{job="kvraft-node", instance="n1", cluster="demo", node="1"}'
+        values: '1x2 0x3'
+    promql_expr_test:
+      - expr: cluster:kvraft_quorum_present:bool
+        eval_time: 2m
+        exp_samples:
+          - labels: 'cluster:kvraft_quorum_present:bool{cluster="demo"}'
+            value: 0
+      - expr: cluster:kvraft_quorum_present:bool
+        eval_time: 5m
+        exp_samples:
+          - labels: 'cluster:kvraft_quorum_present:bool{cluster="demo"}'
+            value: 1
+
   - name: one node is cut off from the leader
     interval: 1m
     input_series:

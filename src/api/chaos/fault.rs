@@ -19,6 +19,7 @@ use super::node_selector::NodeSelector;
 use super::{DirectedLink, InvalidFault, partition};
 use crate::link::{MAX_DELAY, Policy};
 use kvraft_consensus::FaultModel;
+use kvraft_consensus::roster::Change;
 use kvraft_text::units::parse_positive_duration;
 use kvraft_types::{LogIndex, NodeId, Term};
 
@@ -451,6 +452,23 @@ impl Fault {
     /// Returns the effects on `node` itself. They are empty if the fault is not one of that node.
     pub fn effects_on(&self, node: NodeId) -> Effects {
         self.on(node).map(NodeFault::effects).unwrap_or_default()
+    }
+
+    /// Returns the links on which the fault lets no message through.
+    pub fn cut_links(&self) -> impl Iterator<Item = DirectedLink> {
+        self.links.iter().copied().filter(|_| self.policy.passes_nothing())
+    }
+
+    /// Returns the links and the nodes that a quorum must do without while the fault is active.
+    pub fn losses(&self) -> impl Iterator<Item = Change> {
+        let disables = |node: &&NodeId| {
+            let effects = self.effects_on(**node);
+            let disk = effects.disk.as_ref();
+            let cannot_write = disk.is_some_and(|disk| disk.full || disk.write_errors >= 1.0);
+            effects.takes_away() || effects.kill_interval_millis.is_some() || cannot_write
+        };
+        let cuts = self.cut_links().map(|(from, to)| Change::Cut(from, to));
+        cuts.chain(self.nodes.iter().filter(disables).map(|node| Change::Lose(*node)))
     }
 
     /// Returns the affected nodes by id, and the affected links as `FROM:TO`.

@@ -3,8 +3,11 @@
 use std::time::Duration;
 
 use crate::{ClusterStatus, MembershipIntent, NodeState, NodeStatus, State};
+use kvraft_chaos::Fault;
+use kvraft_consensus::Configuration;
+use kvraft_consensus::roster::{Absence, Change, Roster};
 use kvraft_health::{
-    ClusterObservation, HealthReport, LogProgress, MemberObservation, PeerProgress, Silence,
+    ClusterObservation, HealthReport, LogProgress, MemberObservation, Outage, PeerProgress, Silence,
 };
 use kvraft_types::{LogIndex, NodeId};
 
@@ -17,11 +20,12 @@ const LOST_AFTER_MILLIS: u64 = 2_000;
 pub fn judge_with_faults(status: &ClusterStatus) -> HealthReport {
     let mut cluster = cluster_observation(status);
     let faults = &status.active_faults;
-    let is_one_missing = cluster.members.iter().any(|member| member.not_ready.is_some());
+    let is_one_missing = cluster.members.iter().any(|member| member.outage.is_some());
     if is_one_missing && !cluster.model.capabilities().stable_leader {
         for member in &mut cluster.members {
             if faults.iter().any(|fault| !fault.effects_on(member.node).lies.is_empty()) {
-                member.not_ready.get_or_insert("lying".to_owned());
+                let detail = "lying".to_owned();
+                member.outage.get_or_insert(Outage { absence: Absence::Lying, detail });
             }
         }
     }
@@ -60,38 +64,101 @@ pub fn silence_of(node: NodeId, witnesses: &[&NodeStatus]) -> Silence {
     }
 }
 
+impl ClusterStatus {
+    /// Returns the members, with the links that injected faults cut at this moment.
+    pub fn roster(&self) -> Roster {
+        let now = kvraft_text::unix_millis();
+        let nodes = || self.nodes.iter().map(|state| state.node);
+        let mut cuts = Vec::new();
+        for from in nodes() {
+            let table = Fault::table(0, &self.active_faults, from);
+            let cut_off = nodes().filter(|to| table.policy(*to, now).passes_nothing());
+            cuts.extend(cut_off.map(|to| Change::Cut(from, to)));
+        }
+        Roster::of(self.fault_model(), self.health.members.clone()).after(cuts)
+    }
+
+    /// Returns the word for the role that a node has last reported, for a table.
+    pub fn describe_role(&self, node: &NodeState) -> Option<&'static str> {
+        let role = node.report.as_ref()?.role;
+        Some(match self.health.absence_of(node.node) {
+            Some(Absence::Repairing) => "repairing",
+            _ if !self.fault_model().capabilities().stable_leader => "voter",
+            _ => role.as_str(),
+        })
+    }
+
+    /// Returns the members according to the leader, or else to the most advanced node. Before any
+    /// node has reported, each one is taken for a voter.
+    pub fn configuration(&self) -> Configuration {
+        let reports = self.nodes.iter().filter_map(|state| state.report.as_ref());
+        let newest = reports.filter(|report| !report.voters.is_empty()).max_by_key(|report| {
+            (Some(report.node) == self.leader, report.commit_index, report.last_index)
+        });
+        newest.map(NodeStatus::configuration).unwrap_or_else(|| Configuration {
+            voters: self.nodes.iter().map(|state| state.node).collect(),
+            ..Configuration::default()
+        })
+    }
+}
+
+impl NodeStatus {
+    /// Returns the node's latest configuration, without the addresses.
+    pub fn configuration(&self) -> Configuration {
+        Configuration {
+            voters: self.voters.iter().copied().collect(),
+            outgoing: self.outgoing.iter().copied().collect(),
+            learners: self.learners.iter().copied().collect(),
+            ..Configuration::default()
+        }
+    }
+}
+
 fn cluster_observation(status: &ClusterStatus) -> ClusterObservation {
-    let voters = status.view().voters;
+    let configuration = status.configuration();
     // A joining node counts from the moment at which the quorum needs it.
-    let votes = |id| status.leader.is_some() && voters.contains(&id);
     let has_joined = |node: &&NodeState| {
-        node.intent != MembershipIntent::Joining || (votes(node.node) && node.is_ready())
+        node.intent != MembershipIntent::Joining
+            || (configuration.voters.contains(&node.node) && node.is_ready())
     };
-    let members = status.nodes.iter().filter(has_joined);
-    let members = members.map(observation).collect();
-    let model = status.fault_model();
-    ClusterObservation { model, leader: status.leader, voters, members, has_served_read: false }
+    let (members, joining): (Vec<_>, Vec<_>) = status.nodes.iter().partition(has_joined);
+    ClusterObservation {
+        model: status.fault_model(),
+        leader: status.leader,
+        configuration,
+        members: members.into_iter().map(observation).collect(),
+        joining: joining.into_iter().map(observation).collect(),
+        has_served_read: false,
+    }
 }
 
 fn observation(node: &NodeState) -> MemberObservation {
-    let is_running = node.state == State::Running;
-    let report = node.report.as_ref().filter(|_| is_running);
-    let condition = report.and_then(|report| report.condition.as_ref());
-    let state = if is_running { "not caught up" } else { node.state.as_str() };
-    let reason = node.problem.as_ref().or(condition.and_then(|it| it.not_ready.as_ref()));
-    let not_ready = match reason {
-        _ if node.is_ready() => None,
-        Some(reason) => Some(format!("{state} ({})", reason.trim_end())),
-        None => Some(state.to_owned()),
+    let absence = match (node.state, &node.report) {
+        (State::Running, Some(report)) => return observation_of_report(report),
+        (State::Running | State::Starting, _) => Absence::Starting,
+        (State::Unresponsive, _) => Absence::Silent,
+        (State::Paused, _) => Absence::Paused,
+        (State::Stopping | State::Stopped | State::BackingOff | State::CrashLooping, _) => {
+            Absence::Down
+        }
     };
-    MemberObservation {
-        node: node.node,
-        not_ready,
-        should_run: node.state != State::Stopped,
-        is_disk_full: report.is_some_and(|report| report.disk_full),
-        condition: condition.cloned(),
-        silence: None,
-    }
+    let state = if node.state == State::Running { State::Starting } else { node.state };
+    let detail = match &node.problem {
+        Some(problem) => format!("{state} ({})", problem.trim_end()),
+        None => state.to_string(),
+    };
+    let should_run = node.state != State::Stopped;
+    MemberObservation { should_run, ..MemberObservation::absent(node.node, absence, detail) }
+}
+
+fn observation_of_report(report: &NodeStatus) -> MemberObservation {
+    let mut condition = report.condition.clone().unwrap_or_default();
+    let reason = condition.not_ready.take().unwrap_or_else(|| "it gives no reason".to_owned());
+    condition.not_ready = (!report.ready).then_some(reason);
+    let mut member = MemberObservation::answering(report.node, condition);
+    member.condition.take_if(|_| report.condition.is_none());
+    member.is_disk_full = report.disk_full;
+    member
 }
 
 /// Returns the input of a stall detector.

@@ -29,12 +29,13 @@ pub struct OwnView {
 
 impl OwnView {
     pub fn of(model: FaultModel, status: &NodeStatus, condition: &Condition) -> OwnView {
-        let listed = status.voters.iter().chain(&status.learners).copied();
+        let listed = status.configuration().members().into_iter();
         let members: BTreeSet<NodeId> = listed.chain([status.node]).collect();
         let report = kvraft_health::judge(&ClusterObservation {
             model,
             leader: status.leader,
-            voters: status.voters.iter().copied().collect(),
+            configuration: status.configuration(),
+            joining: Vec::new(),
             members: members.iter().map(|node| observation(*node, status, condition)).collect(),
             has_served_read: false,
         });
@@ -49,31 +50,25 @@ impl OwnView {
             impaired: members.iter().map(|node| (*node, is_impaired(*node))).collect(),
             are_writes_blocked,
             is_serving: !are_writes_blocked && !has_own_failure,
-            is_working: report.working.contains(&status.node),
+            is_working: condition.not_ready.is_none() && report.absence_of(status.node).is_none(),
         }
     }
 }
 
 /// Returns what the node with this `status` and `condition` knows about `member`.
 fn observation(member: NodeId, status: &NodeStatus, condition: &Condition) -> MemberObservation {
-    let is_self = member == status.node;
-    let assumed = || {
-        let latency = condition.link_latency_millis.get(&member);
-        Condition {
-            alarms: condition.alarms.clone(),
-            election_timeout: condition.election_timeout,
-            link_latency_millis: latency.map(|millis| (status.node, *millis)).into_iter().collect(),
-            ..Condition::default()
-        }
-    };
-    MemberObservation {
-        node: member,
-        not_ready: condition.not_ready.clone().filter(|_| is_self),
-        should_run: true,
-        is_disk_full: is_self && status.disk_full,
-        condition: Some(if is_self { condition.clone() } else { assumed() }),
-        silence: None,
+    if member == status.node {
+        let own = MemberObservation::answering(member, condition.clone());
+        return MemberObservation { is_disk_full: status.disk_full, ..own };
     }
+    let latency = condition.link_latency_millis.get(&member);
+    let assumed = Condition {
+        alarms: condition.alarms.clone(),
+        election_timeout: condition.election_timeout,
+        link_latency_millis: latency.map(|millis| (status.node, *millis)).into_iter().collect(),
+        ..Condition::default()
+    };
+    MemberObservation::answering(member, assumed)
 }
 
 #[cfg(test)]
@@ -93,6 +88,7 @@ mod tests {
             leader: Some(NodeId(1)),
             voters: [1, 2, 3].map(NodeId).into(),
             learners: Vec::new(),
+            outgoing: Vec::new(),
             disk_full: false,
             ..crate::tests::report()
         };

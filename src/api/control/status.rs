@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use crate::client::SHORT_TIMEOUT;
+use crate::health::judge_with_faults;
 use crate::wire::write_nodes;
 use crate::{ClusterStatus, ControlError, NodeClient, NodeStatus, SupervisorClient, json};
 use kvraft_schema::control_capnp::{node, supervisor};
@@ -71,10 +72,15 @@ impl ClusterStatus {
         from: supervisor::status_results::Reader<'_>,
     ) -> Result<ClusterStatus, ControlError> {
         let malformed = ControlError::malformed("status");
-        Ok(ClusterStatus {
+        let mut status = ClusterStatus {
             health: json::read("health", from.get_health())?,
             without_data: from.get_without_data().map_err(&malformed)?.iter().map(NodeId).collect(),
             ..ClusterStatus::read(from.get_status().map_err(&malformed)?)?
-        })
+        };
+        // A supervisor of 0.1 does not describe the members, but it reports their states.
+        if status.health.members.is_empty() {
+            status.health.members = judge_with_faults(&status).members;
+        }
+        Ok(status)
     }
 }

@@ -1,6 +1,5 @@
 //! Counterparts of the schema's structs. Their field names are the documented names of `-o json`.
 
-use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
@@ -325,10 +324,8 @@ impl ClusterStatus {
 
     /// Returns the nodes, voters and leader, to resolve nodes that are named by role.
     pub fn view(&self) -> ClusterView {
-        let all: BTreeSet<NodeId> = self.nodes.iter().map(|state| state.node).collect();
-        let leader = self.leader.and_then(|leader| self.node(leader)?.report.as_ref());
-        let voters =
-            leader.map_or_else(|| all.clone(), |report| report.voters.iter().copied().collect());
+        let all = self.nodes.iter().map(|state| state.node).collect();
+        let voters = self.configuration().voters;
         ClusterView { all, voters, leader: self.leader, ..ClusterView::default() }
     }
 

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::ElectionTimeout;
 use kvraft_consensus::speed::{Handover, Impairment};
-use kvraft_types::{LogIndex, NodeId, Revision};
+use kvraft_types::{LogIndex, NodeId, Revision, Term};
 
 /// Facts about its health that a member reports.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -15,6 +15,10 @@ use kvraft_types::{LogIndex, NodeId, Revision};
 pub struct Condition {
     /// Reason why the member is not ready, if it knows one.
     pub not_ready: Option<String>,
+    /// True while the member repairs its log, and so does not vote.
+    pub is_repairing: bool,
+    /// Term and index of the last entry that a recovery from this member would keep.
+    pub log_end: Option<(Term, LogIndex)>,
     /// Raised alarms of all members, as far as this one has applied them.
     pub alarms: BTreeSet<Alarm>,
     /// Members that make no progress: this one and, if it leads, its followers.

@@ -5,74 +5,27 @@ use std::collections::BTreeSet;
 
 use crate::speed::describe_impairment;
 use crate::{
-    Access, Alarm, Condition, DatabaseSize, ElectionTimeout, Failure, Health, HealthReport,
-    Problem, ProblemKind, Stall, StateSummary,
+    Access, Alarm, ClusterObservation, DatabaseSize, ElectionTimeout, Health, HealthReport,
+    MemberObservation, Outage, Problem, ProblemKind, Silence, Stall, StateSummary,
 };
-use kvraft_consensus::FaultModel;
+use kvraft_consensus::roster::{Absence, Member, Roster};
 use kvraft_consensus::speed::Impairment;
 use kvraft_types::NodeId;
-
-/// Known facts about a cluster at one moment.
-#[derive(Clone, Debug)]
-pub struct ClusterObservation {
-    pub model: FaultModel,
-    /// In a cluster without a stable leader: the member that proposes next.
-    pub leader: Option<NodeId>,
-    /// All voters, including those that were not observed.
-    pub voters: BTreeSet<NodeId>,
-    pub members: Vec<MemberObservation>,
-    /// True if a linearizable read has just succeeded, which proves that a quorum follows a leader.
-    pub has_served_read: bool,
-}
-
-/// Knowledge about a member that does not answer an observer on another machine.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Silence {
-    /// The members that answer do not reach it either.
-    Confirmed,
-    /// The cause may lie between the observer and the member.
-    Unconfirmed,
-}
-
-/// Known facts about one member.
-#[derive(Clone, Debug)]
-pub struct MemberObservation {
-    pub node: NodeId,
-    /// `None` if the member has caught up with a leader. Otherwise its state, in words that
-    /// continue "node 3 is".
-    pub not_ready: Option<String>,
-    /// False if an operator has stopped the member.
-    pub should_run: bool,
-    pub is_disk_full: bool,
-    /// `None` if the member does not respond.
-    pub condition: Option<Condition>,
-    /// `None` if the member answers, or if the observer can see its process.
-    pub silence: Option<Silence>,
-}
-
-impl MemberObservation {
-    fn failure(&self) -> Option<&Failure> {
-        self.condition.as_ref()?.failure.as_ref()
-    }
-
-    fn has_written(&self) -> bool {
-        self.condition.as_ref().is_some_and(|condition| condition.has_written)
-    }
-
-    fn is_over_quota(&self) -> bool {
-        self.condition.as_ref().and_then(|it| it.database).is_some_and(DatabaseSize::is_full)
-    }
-}
 
 /// Judges the health of a cluster.
 pub fn judge(cluster: &ClusterObservation) -> HealthReport {
     let mut problems = Vec::from_iter(cluster.quorum_problem());
+    let mut roster = cluster.roster();
+    if !problems.is_empty() {
+        // Without a quorum every member is out of touch, and may still help to form one.
+        roster = roster.after_return(|absence| absence == Absence::Behind);
+    }
     let alarms = cluster.alarms();
     if !alarms.contains(&Alarm::NoSpace) {
         problems.extend(cluster.quota_problem());
     }
     problems.extend(alarms.into_iter().map(alarm_problem));
-    let accepts_writes = problems.is_empty() && cluster.serves_clients();
+    let accepts_writes = problems.is_empty() && cluster.serves_clients(&roster);
 
     problems.extend(cluster.differing_states());
     problems.extend(cluster.members.iter().filter_map(|member| cluster.member_problem(member)));
@@ -92,11 +45,12 @@ pub fn judge(cluster: &ClusterObservation) -> HealthReport {
     HealthReport {
         health,
         is_ready: accepts_writes && expected().all(|member| !fails(&member.node)),
-        has_started: cluster.leader.is_some() && expected().all(|it| it.not_ready.is_none()),
+        has_started: cluster.leader.is_some() && expected().all(|node| node.outage.is_none()),
         problems,
         grown_timeouts: cluster.grown_timeouts(),
         fullest: cluster.fullest(),
-        working: cluster.working_members(false).map(|member| member.node).collect(),
+        members: roster.members().to_vec(),
+        longest_log: cluster.longest_log(&roster),
         rare_paths: cluster.members.iter().filter_map(rare_paths).collect(),
     }
 }
@@ -120,26 +74,6 @@ fn alarm_problem(alarm: Alarm) -> Problem {
 }
 
 impl ClusterObservation {
-    pub(crate) fn leader(&self) -> Option<&MemberObservation> {
-        self.members.iter().find(|member| Some(member.node) == self.leader)
-    }
-
-    pub(crate) fn stable_leader(&self) -> Option<&MemberObservation> {
-        if self.model.capabilities().stable_leader { self.leader() } else { None }
-    }
-
-    pub(crate) fn is_quorum<'m>(
-        &self,
-        members: impl Iterator<Item = &'m MemberObservation>,
-    ) -> bool {
-        let voters = members.filter(|member| self.voters.contains(&member.node));
-        self.model.is_quorum(voters.count(), self.voters.len())
-    }
-
-    pub(crate) fn ready_members(&self) -> impl Iterator<Item = &MemberObservation> {
-        self.members.iter().filter(|member| member.not_ready.is_none())
-    }
-
     fn quorum_problem(&self) -> Option<Problem> {
         let problem = |kind, detail: &str| {
             Some(Problem { kind, nodes: Vec::new(), detail: detail.to_owned() })
@@ -159,7 +93,7 @@ impl ClusterObservation {
             }
             return problem(ProblemKind::NoLeader, "there is no leader");
         }
-        if self.leader().is_some_and(|leader| leader.not_ready.is_some()) {
+        if self.leader().is_some_and(|leader| leader.outage.is_some()) {
             return problem(ProblemKind::NoQuorum, "the leader is not ready");
         }
         if !has_quorum {
@@ -189,25 +123,8 @@ impl ClusterObservation {
         (!nodes.is_empty()).then_some(Problem { kind: ProblemKind::OverQuota, nodes, detail })
     }
 
-    /// Returns the stall that the member itself reports, or else the one that the leader sees.
-    fn stall(&self, member: &MemberObservation) -> Option<Stall> {
-        let mut observers = [member].into_iter().chain(self.leader());
-        observers.find_map(|it| it.condition.as_ref()?.stalled.get(&member.node).copied())
-    }
-
-    /// Returns the members that can help with a request, if wanted with those out of sight.
-    fn working_members(&self, with_unseen: bool) -> impl Iterator<Item = &MemberObservation> {
-        self.members.iter().filter(move |member| {
-            (member.not_ready.is_none() || (with_unseen && member.silence.is_some()))
-                && !member.is_disk_full
-                && !member.failure().is_some_and(Failure::is_isolation)
-                && self.stall(member).is_none()
-                && self.slowness(member).is_none()
-        })
-    }
-
     /// True if a client that knows all members can read and write.
-    fn serves_clients(&self) -> bool {
+    fn serves_clients(&self, roster: &Roster) -> bool {
         // Every write passes through a stable leader.
         let leader = self.stable_leader();
         let leader_failure = leader.and_then(MemberObservation::failure);
@@ -216,26 +133,29 @@ impl ClusterObservation {
         }
         let serving = || self.ready_members().filter(|member| member.failure().is_none());
         // A client needs one answer more than there may be liars, and so does this judgement.
-        let liars = match self.model.capabilities().signatures {
-            true => self.voters.len().saturating_sub(self.model.quorum(self.voters.len())),
-            false => 0,
-        };
-        if serving().filter(|member| member.has_written()).count() > liars {
+        let witnesses = self.model.witnesses(self.configuration.voters.len());
+        if serving().filter(|member| member.has_written()).count() >= witnesses {
             return true;
         }
         // The leader's own disk may be slow: its followers then form the quorum.
-        let is_leader_blocked = leader
-            .is_some_and(|leader| leader.is_disk_full || self.stall(leader) == Some(Stall::Apply));
+        let is_leader_blocked = leader.is_some_and(|leader| {
+            leader.is_disk_full || self.stall(leader.node) == Some(Stall::Apply)
+        });
         // A read has reached a quorum, which may include members that the observer cannot ask.
-        let has_quorum = self.is_quorum(self.working_members(self.has_served_read));
-        serving().count() > liars && !is_leader_blocked && has_quorum
+        let may_have_helped = |member: &Member| {
+            self.has_served_read
+                && member.absence == Some(Absence::Silent)
+                && self.stall(member.node).is_none()
+        };
+        let has_quorum = roster.is_quorum(|member| member.counts() || may_have_helped(member));
+        serving().count() >= witnesses && !is_leader_blocked && has_quorum
     }
 
     fn member_problem(&self, member: &MemberObservation) -> Option<Problem> {
         let node = member.node;
         let (kind, detail) = if member.is_disk_full {
             (ProblemKind::DiskFull, format!("the disk of node {node} is full: it refuses writes"))
-        } else if let Some(state) = &member.not_ready {
+        } else if let Some(Outage { detail: state, .. }) = &member.outage {
             match member.silence {
                 Some(Silence::Unconfirmed) => (
                     ProblemKind::Unreachable,
@@ -267,7 +187,7 @@ impl ClusterObservation {
 
     fn describe_stall(&self, member: &MemberObservation) -> Option<String> {
         let node = member.node;
-        Some(match self.stall(member) {
+        Some(match self.stall(node) {
             Some(Stall::Disk) => format!("the disk of node {node} does not finish its writes"),
             Some(Stall::Apply) => format!("node {node} does not apply the committed entries"),
             Some(Stall::Replication) if !self.model.capabilities().stable_leader => {

@@ -3,6 +3,7 @@
 //! Heartbeats keep flowing over a congested link, only later and later. The leader then has its
 //! quorum, and no entry waits in an idle cluster, although every request would time out.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::{ClusterObservation, MemberObservation};
@@ -57,10 +58,13 @@ impl ClusterObservation {
 
     /// Returns the time in which the fastest quorum answers `origin`, or zero if there is none.
     fn confirmation_time(&self, origin: &MemberObservation) -> Duration {
-        let voters = self.ready_members().filter(|it| self.voters.contains(&it.node));
-        let mut trips: Vec<Duration> = voters.map(|voter| round_trip(origin, voter)).collect();
-        trips.sort();
-        let slowest = self.model.quorum(self.voters.len()).saturating_sub(1);
-        trips.get(slowest).copied().unwrap_or_default()
+        let trip = |member: &MemberObservation| round_trip(origin, member);
+        let is_enough = |limit: &Duration| {
+            self.is_quorum(self.ready_members().filter(|member| trip(member) <= *limit))
+        };
+        BTreeSet::from_iter(self.ready_members().map(trip))
+            .into_iter()
+            .find(is_enough)
+            .unwrap_or_default()
     }
 }

@@ -10,7 +10,8 @@
 //! Each member measures whether its clients can read and write, and reports a [`Failure`] in the
 //! [`Condition`] beside its status. [`judge`] turns these observations into one [`HealthReport`],
 //! whichever engine the members run and however they were reached. Every command, page, event and
-//! metric shows that report.
+//! metric shows that report. The report also describes each [member](kvraft_consensus::roster), so
+//! that guards and clients need no opinion of their own on who counts.
 //!
 //! Known causes explain a failure. They also stand in for a result that does not exist, because an
 //! idle cluster writes nothing. A write that has just succeeded overrules such a prediction.
@@ -26,10 +27,12 @@
 //! A member's own readiness, which routes traffic to it, is not this judgement. It ignores that a
 //! whole cluster is full or overloaded, because an operator must reach it for the repair.
 
+mod absence;
 mod condition;
 mod judgement;
 mod lag;
 mod latency;
+mod observation;
 mod rare_paths;
 mod report;
 mod speed;
@@ -37,10 +40,11 @@ mod stalls;
 pub mod timeouts;
 
 pub use condition::{Access, Alarm, Condition, DatabaseSize, Failure, Stall, StateSummary};
-pub use judgement::{ClusterObservation, MemberObservation, Silence, judge};
+pub use judgement::judge;
 pub use lag::assumed_match;
+pub use observation::{ClusterObservation, MemberObservation, Outage, Silence};
 pub use rare_paths::RarePaths;
-pub use report::{Health, HealthReport, Problem, ProblemKind};
+pub use report::{Health, HealthReport, LongestLog, Problem, ProblemKind};
 pub use speed::describe_handover;
 pub use stalls::{LogProgress, PeerProgress, StallDetector};
 pub use timeouts::ElectionTimeout;

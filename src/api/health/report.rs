@@ -5,7 +5,8 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::ElectionTimeout;
-use kvraft_types::NodeId;
+use kvraft_consensus::roster::{Absence, Member};
+use kvraft_types::{LogIndex, NodeId};
 
 /// Health of a cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,15 +60,30 @@ pub struct HealthReport {
     /// Size of the member that is closest to its quota.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fullest: Option<crate::DatabaseSize>,
-    /// Members that follow a leader and can store entries, so that a quorum can count on them.
+    /// Each member, with the reason why it does not count towards a quorum.
     #[serde(default)]
-    pub working: Vec<NodeId>,
+    pub members: Vec<Member>,
+    /// Present if so many voters are under repair that the others are no quorum.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub longest_log: Option<LongestLog>,
     /// Counters of the members that have taken a rare path.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rare_paths: Vec<(NodeId, crate::RarePaths)>,
 }
 
+/// The most advanced log among the voters that answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LongestLog {
+    pub node: NodeId,
+    pub last_index: LogIndex,
+}
+
 impl HealthReport {
+    /// Returns the reason why a quorum cannot count on `node`.
+    pub fn absence_of(&self, node: NodeId) -> Option<Absence> {
+        self.members.iter().find(|member| member.node == node)?.absence
+    }
+
     pub fn has(&self, kind: ProblemKind) -> bool {
         self.problems.iter().any(|problem| problem.kind == kind)
     }

@@ -5,23 +5,21 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::*;
-use kvraft_consensus::FaultModel;
-use kvraft_types::{LogIndex, NodeId, Revision};
+use kvraft_consensus::roster::Absence;
+use kvraft_consensus::{Configuration, FaultModel};
+use kvraft_types::{LogIndex, NodeId, Revision, Term};
 
 /// Returns a healthy cluster that node 1 leads.
 fn cluster(nodes: u64) -> ClusterObservation {
-    let member = |node| MemberObservation {
-        node: NodeId(node),
-        not_ready: None,
-        should_run: true,
-        is_disk_full: false,
-        condition: Some(Condition::default()),
-        silence: None,
-    };
+    let member = |node| MemberObservation::answering(NodeId(node), Condition::default());
     ClusterObservation {
         model: FaultModel::Crash,
         leader: Some(NodeId(1)),
-        voters: (1..=nodes).map(NodeId).collect(),
+        configuration: Configuration {
+            voters: (1..=nodes).map(NodeId).collect(),
+            ..Configuration::default()
+        },
+        joining: Vec::new(),
         members: (1..=nodes).map(member).collect(),
         has_served_read: false,
     }
@@ -29,6 +27,54 @@ fn cluster(nodes: u64) -> ClusterObservation {
 
 fn condition(cluster: &mut ClusterObservation, node: usize) -> &mut Condition {
     cluster.members[node - 1].condition.as_mut().unwrap()
+}
+
+fn outage(absence: Absence) -> Option<Outage> {
+    Some(Outage { absence, detail: "away".to_owned() })
+}
+
+/// Judges voters without a leader, each with the end of its log and true if it is under repair.
+fn judge_logs(logs: &[((u64, u64), bool)]) -> HealthReport {
+    let mut cluster = cluster(logs.len() as u64);
+    cluster.leader = None;
+    for (member, ((term, index), is_repairing)) in cluster.members.iter_mut().zip(logs) {
+        let condition = Condition {
+            not_ready: Some("no leader is known".to_owned()),
+            is_repairing: *is_repairing,
+            log_end: Some((Term(*term), LogIndex(*index))),
+            ..Condition::default()
+        };
+        *member = MemberObservation::answering(member.node, condition);
+    }
+    judge(&cluster)
+}
+
+#[test]
+fn without_a_leader_a_member_counts_unless_it_is_under_repair() {
+    let report = judge_logs(&[((2, 9), false), ((2, 5), true), ((2, 9), false)]);
+    let absences = Vec::from_iter(report.members.iter().map(|member| member.absence));
+    assert_eq!(absences, [None, Some(Absence::Repairing), None]);
+    assert_eq!(report.longest_log, None);
+}
+
+#[test]
+fn the_longest_log_is_named_once_repairs_block_every_quorum() {
+    let longest = |logs: &[_]| Some(judge_logs(logs).longest_log?.node.0);
+    assert_eq!(longest(&[((2, 5), true), ((2, 9), true), ((2, 9), false)]), Some(3));
+    assert_eq!(longest(&[((2, 5), true), ((3, 7), true), ((2, 9), false)]), Some(2));
+    assert_eq!(longest(&[((2, 5), true), ((2, 9), false)]), None);
+    assert_eq!(longest(&[((2, 5), true), ((2, 4), true)]), Some(1));
+}
+
+#[test]
+fn a_joint_change_needs_a_quorum_of_the_old_voters_too() {
+    let mut cluster = cluster(4);
+    cluster.configuration.outgoing = cluster.configuration.voters.clone();
+    cluster.configuration.voters.remove(&NodeId(4));
+    cluster.members[3].outage = outage(Absence::Down);
+    assert!(judge(&cluster).has_quorum());
+    cluster.members[2].outage = outage(Absence::Repairing);
+    assert!(!judge(&cluster).has_quorum());
 }
 
 /// Judges members with these indexes, hashes and bases. Returns the ones that it names.
@@ -85,12 +131,12 @@ fn a_deposed_leader_does_not_make_the_others_stalled() {
 #[test]
 fn a_stopped_node_degrades_a_cluster_that_is_still_ready() {
     let mut cluster = cluster(3);
-    cluster.members[2].not_ready = Some("stopped".to_owned());
+    cluster.members[2].outage = outage(Absence::Down);
     cluster.members[2].should_run = false;
     let report = judge(&cluster);
     assert_eq!(report.health, Health::Degraded { ready: 2, nodes: 3 });
     assert!(report.is_ready);
-    cluster.members[1].not_ready = Some("stopped".to_owned());
+    cluster.members[1].outage = outage(Absence::Down);
     cluster.members[1].should_run = false;
     assert!(!judge(&cluster).is_ready, "the leader has not noticed yet");
 }
@@ -148,7 +194,7 @@ fn the_times_of_a_disk_and_a_link_add_up() {
 fn a_read_proves_a_quorum_whatever_the_members_that_answer_know_about_the_others() {
     let mut cluster = cluster(3);
     for member in &mut cluster.members[1..] {
-        member.not_ready = Some("unresponsive".to_owned());
+        member.outage = outage(Absence::Silent);
         member.condition = None;
         member.silence = Some(Silence::Confirmed);
     }

@@ -15,6 +15,7 @@ use kvraft_advice::Command;
 use kvraft_config::{
     Address, ClusterDirectory, Durability, HostPort, SlowMotion, TlsMode, Transport,
 };
+use kvraft_consensus::roster::Member;
 use kvraft_consensus::{Algorithm, Capabilities};
 use kvraft_control::{ClusterStatus, NodeState, Role, State};
 use kvraft_diagnosis::{Diagnosis, unlisted_faults};
@@ -40,7 +41,9 @@ JSON fields: schema_version, name, cluster, directory, transport, durability, su
 http_address, leader, term, ready (writes are accepted, and every node that should run is ready),
 health (ready, degraded: served by a majority, not-ready: a put fails), problems: kind (no-leader,
 no-quorum, alarm-corrupt, alarm-nospace, states-differ, disk-full, stalled, node-not-ready), nodes,
-detail; diagnosis (lines of text), remedy (commands);
+detail; members: node, role (voter, learner, incoming, outgoing), absence (null, or why the member
+does not count: down, paused, silent, starting, repairing, disk-full, stalled, behind, lying);
+diagnosis (lines of text), remedy (commands);
 grown_timeouts: node, min_millis, max_millis, configured_min_millis, round_trip_millis,
 sync_millis, max_latency_millis; foreground, since_millis, build, faults (active injected faults),
 slow, tls, consensus (raft, or bft: the leader is then the next proposer, and the term the view),
@@ -92,6 +95,7 @@ pub fn print(global: &Global, status: &ClusterStatus) -> Result<(), Failure> {
                 engine,
                 health: health.health.as_str(),
                 problems: &health.problems,
+                members: &health.members,
                 grown_timeouts: &health.grown_timeouts,
                 tls: tls_mode(global, status)?,
                 consensus: status.consensus(),
@@ -112,6 +116,7 @@ struct ClusterStatusOutput<'a> {
     engine: &'static str,
     health: &'static str,
     problems: &'a [Problem],
+    members: &'a [Member],
     diagnosis: Vec<String>,
     remedy: Vec<String>,
     grown_timeouts: &'a [ElectionTimeout],
@@ -186,7 +191,7 @@ pub fn print_table(
             Some(remote) => remote.endpoint(node.node).map_or("-".to_owned(), |it| it.to_string()),
             None => endpoint(status, &node.client),
         };
-        let cells = row(node, output::escaped(client), stable_leader);
+        let cells = row(status, node, output::escaped(client));
         let version = node.report.as_ref().and_then(|report| engine.version_of(report));
         let version = has_versions.then(|| output::escaped(version.unwrap_or("-")));
         table.add_styled_row(columns().map(|at| cells[at].clone()).chain(version).collect());
@@ -249,22 +254,19 @@ fn slow(slow: SlowMotion) -> String {
     }
 }
 
-fn row(node: &NodeState, client: String, stable_leader: bool) -> Vec<String> {
+fn row(status: &ClusterStatus, node: &NodeState, client: String) -> Vec<String> {
     let none = || "-".to_owned();
     let report = node.report.as_ref().filter(|_| node.state == State::Running);
     let cell = |pick: fn(&kvraft_control::NodeStatus) -> u64| {
         report.map_or_else(none, |report| pick(report).to_string())
     };
     let since = units::since(node.since_millis);
+    let has_leader = status.consensus().capabilities().stable_leader;
+    let role_colour = (has_leader && node.role() == Some(Role::Leader)).then_some(AnsiColor::Green);
     vec![
         node.node.to_string(),
         paint(state_colour(node.state), node.state.as_str()),
-        match node.role() {
-            Some(_) if !stable_leader => "voter".to_owned(),
-            Some(Role::Leader) => paint(Some(AnsiColor::Green), "leader"),
-            Some(role) => role.to_string(),
-            None => none(),
-        },
+        report.and(status.describe_role(node)).map_or_else(none, |role| paint(role_colour, role)),
         cell(|report| report.term.0),
         cell(|report| report.commit_index.0),
         cell(|report| report.applied_index.0),

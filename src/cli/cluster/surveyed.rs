@@ -50,6 +50,7 @@ pub fn print(global: &Global, survey: &Survey, report: &HealthReport) -> Result<
             "ready": report.is_ready,
             "health": report.health.as_str(),
             "problems": report.problems,
+            "members": report.members,
             "nodes": Vec::from_iter(survey.members.iter().map(node_json)),
         })),
         Format::Name => {

@@ -9,6 +9,7 @@ use crate::common::units::parse_positive_duration;
 use crate::failure::{CommandResult, Exit, Failure, explanation};
 use crate::output::{self, Format, Progress};
 use kvraft_config::{HostPort, PEER_PORT};
+use kvraft_consensus::roster::Change;
 use kvraft_control::{ClusterStatus, SupervisorClient};
 use kvraft_handle::{StatusView, Unready, WaitError};
 use kvraft_supervisor::launch::Until;
@@ -128,11 +129,8 @@ async fn wait_until_spare(
 
 /// True if stopping `node` would end a quorum, and waiting for the other members could prevent it.
 fn is_needed(status: &ClusterStatus, node: NodeId) -> bool {
-    let health = &status.health;
-    let is_ready = |id: &NodeId| health.working.contains(id);
-    let Some(report) = status.node(node).and_then(|it| it.report.as_ref()) else { return false };
-    let others = report.voters.iter().filter(|id| **id != node && is_ready(id)).count();
-    is_ready(&node)
-        && 2 * others <= report.voters.len()
-        && !report.voters.iter().chain(&report.learners).all(is_ready)
+    let roster = status.roster();
+    let has_absent_member = roster.members().iter().any(|member| member.absence.is_some());
+    let is_serving = status.health.has_quorum() && roster.has_quorum();
+    is_serving && has_absent_member && !roster.survives([Change::Lose(node)])
 }

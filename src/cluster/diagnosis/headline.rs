@@ -3,15 +3,13 @@
 //! It uses only what an operator may know. A node that a drill has cut off is thus described by its
 //! symptom.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::Serialize;
 
-use kvraft_chaos::Fault;
-use kvraft_consensus::FaultModel;
-use kvraft_control::{ClusterStatus, Health, State};
-use kvraft_health::{HealthReport, ProblemKind};
+use kvraft_consensus::roster::{Absence, Member, MemberRole, Roster};
+use kvraft_health::{Health, HealthReport, ProblemKind};
 use kvraft_types::NodeId;
 
 #[derive(Clone, Debug, Serialize)]
@@ -22,7 +20,7 @@ pub struct Headline {
     writes: &'static str,
     /// The health, as a word of JSON.
     severity: &'static str,
-    /// Nodes that are behind for a reason that the headline does not give.
+    /// Nodes that are behind or under repair for a reason that the headline does not give.
     #[serde(skip)]
     vague: Vec<NodeId>,
     /// Size of the quorum and number of the voters, if no quorum is possible.
@@ -39,6 +37,7 @@ enum Trouble {
     Paused,
     Silent,
     Starting,
+    Repairing,
     DiskFull,
     Stalled,
     Slow,
@@ -53,14 +52,13 @@ enum Trouble {
 
 /// The facts that decide the headline.
 struct Situation {
-    model: FaultModel,
     /// The leader, if the consensus core has a lasting one.
     leader: Option<NodeId>,
-    voters: Vec<NodeId>,
+    /// The members and the cut links. A member that is only slow or full counts here, because the
+    /// words about writes name such an obstacle.
+    roster: Roster,
     /// Each node, with the problem that its own state shows.
     nodes: BTreeMap<NodeId, Option<Trouble>>,
-    /// Pairs of nodes between which an injected fault lets no message pass, in either direction.
-    cuts: Vec<[NodeId; 2]>,
     health: Health,
     has_quorum: bool,
     /// Fate of a write that reaches a quorum, unless it succeeds.
@@ -94,44 +92,32 @@ impl fmt::Display for Headline {
 }
 
 impl Headline {
-    pub(crate) fn of(status: &ClusterStatus, now: u64) -> Headline {
-        let health = &status.health;
-        let faults = &status.active_faults;
-        let model = status.fault_model();
-        let ids = || status.nodes.iter().map(|node| node.node);
-        let mut cuts = Vec::new();
-        for from in ids() {
-            let table = Fault::table(0, faults, from);
-            let is_cut = |to: &NodeId| {
-                let policy = table.policy(*to, now);
-                policy.cut || policy.stall || policy.loss >= 1.0
-            };
-            cuts.extend(ids().filter(is_cut).map(|to| [from, to]));
-        }
+    /// `has_leader` tells whether a node knows a leader.
+    pub(crate) fn of(
+        health: &HealthReport,
+        roster: &Roster,
+        leader: Option<NodeId>,
+        has_leader: impl Fn(NodeId) -> bool,
+    ) -> Headline {
+        let has_leaders = roster.model().capabilities().stable_leader;
+        let trouble = |member: &Member| {
+            (member.node, own_trouble(member, health, has_leaders && !has_leader(member.node)))
+        };
+        let takes_part = |absence| match absence {
+            Absence::Down | Absence::Paused | Absence::Repairing => false,
+            // The node may only be out of our reach.
+            Absence::Silent => health.has_quorum(),
+            _ => true,
+        };
         let situation = Situation {
-            model,
-            leader: status.leader.filter(|_| model.capabilities().stable_leader),
-            voters: status.view().voters.into_iter().collect(),
-            nodes: ids().map(|node| (node, own_trouble(status, model, node))).collect(),
-            cuts,
+            leader: leader.filter(|_| has_leaders),
+            roster: roster.after_return(takes_part),
+            nodes: roster.members().iter().map(trouble).collect(),
             health: health.health,
             has_quorum: health.has_quorum(),
             obstacle: obstacle(health),
         };
         situation.headline()
-    }
-
-    pub(crate) fn of_health(health: &HealthReport) -> Headline {
-        let affected = BTreeSet::from_iter(health.problems.iter().flat_map(|it| &it.nodes));
-        let nodes = match affected.len() {
-            0 => "all nodes are running".to_owned(),
-            1 => "one node has a problem".to_owned(),
-            count => format!("{count} nodes have problems"),
-        };
-        let writes =
-            if health.has_quorum() { obstacle(health).unwrap_or(CONTINUE) } else { NO_QUORUM };
-        let severity = health.health.as_str();
-        Headline { nodes, writes, severity, vague: Vec::new(), missing_quorum: None }
     }
 
     pub fn accepts_writes(&self) -> bool {
@@ -148,17 +134,15 @@ impl Headline {
     }
 }
 
-fn own_trouble(status: &ClusterStatus, model: FaultModel, id: NodeId) -> Option<Trouble> {
-    let node = status.node(id)?;
-    let problem = status.health.problems.iter().find(|problem| problem.nodes.contains(&id));
-    let lacks_leader = model.capabilities().stable_leader
-        && node.report.as_ref().is_some_and(|it| it.leader.is_none());
-    Some(match node.state {
-        State::Stopping | State::Stopped | State::BackingOff | State::CrashLooping => Trouble::Down,
-        State::Paused => Trouble::Paused,
-        State::Unresponsive => Trouble::Silent,
-        State::Starting => Trouble::Starting,
-        State::Running => match problem?.kind {
+fn own_trouble(member: &Member, health: &HealthReport, lacks_leader: bool) -> Option<Trouble> {
+    let problem = health.problems.iter().find(|problem| problem.nodes.contains(&member.node));
+    Some(match member.absence {
+        Some(Absence::Down) => Trouble::Down,
+        Some(Absence::Paused) => Trouble::Paused,
+        Some(Absence::Silent) => Trouble::Silent,
+        Some(Absence::Starting) => Trouble::Starting,
+        Some(Absence::Repairing) => Trouble::Repairing,
+        _ => match problem?.kind {
             ProblemKind::DiskFull => Trouble::DiskFull,
             ProblemKind::Stalled => Trouble::Stalled,
             ProblemKind::Slow => Trouble::Slow,
@@ -190,47 +174,32 @@ impl Situation {
             });
         }
         // A leader needs an election timeout to notice that it is cut off.
-        let has_lost_leader = self.leader.is_some_and(|leader| !self.reaches_quorum(leader));
-        let is_possible = self.voters.iter().any(|it| self.is_up(*it) && self.reaches_quorum(*it));
+        let has_lost_leader = self.leader.is_some_and(|leader| self.is_stranded(leader));
+        let is_possible = self.roster.has_quorum();
         let writes = if !is_possible {
             NO_QUORUM
         } else if has_lost_leader || !self.has_quorum {
-            let has_leaders = self.model.capabilities().stable_leader;
+            let has_leaders = self.roster.model().capabilities().stable_leader;
             if has_leaders { "writes wait for a leader" } else { "writes wait" }
         } else {
             self.obstacle.unwrap_or(CONTINUE)
         };
-        let vague = groups.range(Trouble::WithoutLeader..).flat_map(|(_, nodes)| nodes);
-        let voters = self.voters.len();
+        let is_vague = |trouble| trouble == Trouble::Repairing || trouble >= Trouble::WithoutLeader;
+        let vague = groups.iter().filter(|group| is_vague(*group.0)).flat_map(|(_, nodes)| nodes);
+        let members = self.roster.members().iter();
+        let voters = members.filter(|member| member.role != MemberRole::Learner).count();
         Headline {
             nodes: parts.join(", "),
             writes,
             severity: self.health.as_str(),
             vague: vague.copied().collect(),
-            missing_quorum: (!is_possible).then(|| (self.model.quorum(voters), voters)),
+            missing_quorum: (!is_possible).then(|| (self.roster.model().quorum(voters), voters)),
         }
     }
 
-    fn are_linked(&self, a: NodeId, b: NodeId) -> bool {
-        !self.cuts.contains(&[a, b]) && !self.cuts.contains(&[b, a])
-    }
-
-    /// True unless the node is known to take no part. A silent one may only be out of our reach.
-    fn is_up(&self, node: NodeId) -> bool {
-        match self.nodes.get(&node) {
-            Some(Some(Trouble::Down | Trouble::Paused)) => false,
-            Some(Some(Trouble::Silent)) => self.has_quorum,
-            _ => true,
-        }
-    }
-
-    fn is_quorum(&self, counts: impl Fn(NodeId) -> bool) -> bool {
-        let count = self.voters.iter().filter(|voter| counts(**voter)).count();
-        self.model.is_quorum(count, self.voters.len())
-    }
-
-    fn reaches_quorum(&self, node: NodeId) -> bool {
-        self.is_quorum(|voter| self.is_up(voter) && self.are_linked(node, voter))
+    /// True if `node` is not linked to a quorum.
+    fn is_stranded(&self, node: NodeId) -> bool {
+        !self.roster.is_quorum(|voter| voter.counts() && self.roster.are_linked(node, voter.node))
     }
 
     fn trouble(&self, node: NodeId) -> Option<Trouble> {
@@ -238,10 +207,11 @@ impl Situation {
         if matches!(own, Some(Trouble::Down | Trouble::Paused | Trouble::Silent)) {
             return own;
         }
-        let leader = self.leader.filter(|leader| self.reaches_quorum(*leader));
-        let is_in_minority = !self.is_quorum(|voter| self.are_linked(node, voter));
+        let leader = self.leader.filter(|leader| !self.is_stranded(*leader));
+        let is_in_minority =
+            !self.roster.is_quorum(|voter| self.roster.are_linked(node, voter.node));
         match leader {
-            Some(leader) if self.are_linked(node, leader) => own,
+            Some(leader) if self.roster.are_linked(node, leader) => own,
             _ if is_in_minority => Some(Trouble::CutOff),
             Some(_) => Some(Trouble::CutOffFromLeader),
             // The words about writes say that there is no leader.
@@ -257,6 +227,7 @@ impl Situation {
             Trouble::Paused => ["is paused", "are paused"],
             Trouble::Silent => ["does not answer", "do not answer"],
             Trouble::Starting => ["is starting", "are starting"],
+            Trouble::Repairing => ["is under repair", "are under repair"],
             Trouble::DiskFull => ["has a full disk", "have full disks"],
             Trouble::Stalled => ["is stalled", "are stalled"],
             Trouble::Slow => ["is slow", "are slow"],
@@ -280,60 +251,4 @@ impl Situation {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Returns five healthy nodes with a leader, whose links between the `groups` are cut.
-    fn split(leader: u64, groups: &[&[u64]]) -> Situation {
-        let group_of = |node: &NodeId| groups.iter().position(|it| it.contains(&node.0));
-        let voters = Vec::from_iter((1..=5).map(NodeId));
-        let pairs = voters.iter().flat_map(|a| voters.iter().map(move |b| [*a, *b]));
-        Situation {
-            model: FaultModel::Crash,
-            leader: Some(NodeId(leader)),
-            nodes: voters.iter().map(|node| (*node, None)).collect(),
-            cuts: pairs.filter(|[a, b]| group_of(a) != group_of(b)).collect(),
-            voters,
-            health: Health::Ready,
-            has_quorum: true,
-            obstacle: None,
-        }
-    }
-
-    fn words(situation: &Situation) -> String {
-        situation.headline().to_string()
-    }
-
-    #[test]
-    fn a_partition_names_its_minority_before_any_node_has_noticed() {
-        assert_eq!(words(&split(3, &[])), "all 5 nodes are running; writes continue");
-        assert_eq!(words(&split(3, &[&[1, 2]])), "nodes 1 and 2 are cut off; writes continue");
-        let with_leader = "nodes 1 and 2 are cut off; writes wait for a leader";
-        assert_eq!(words(&split(1, &[&[1, 2]])), with_leader);
-        let thirds = "all nodes are cut off; writes fail without a quorum";
-        assert_eq!(words(&split(1, &[&[1, 2], &[3, 4]])), thirds);
-    }
-
-    #[test]
-    fn one_direction_of_one_link_matters_only_at_the_leader() {
-        let cut = |from, to| Situation { cuts: vec![[NodeId(from), NodeId(to)]], ..split(1, &[]) };
-        assert_eq!(words(&cut(2, 1)), "node 2 cannot reach the leader; writes continue");
-        assert_eq!(words(&cut(2, 3)), "all 5 nodes are running; writes continue");
-    }
-
-    #[test]
-    fn a_node_that_is_down_counts_against_its_side() {
-        let mut situation = split(3, &[&[1, 2]]);
-        situation.nodes.insert(NodeId(5), Some(Trouble::Down));
-        let expected = "nodes 1 and 2 are cut off, node 5 is down; writes fail without a quorum";
-        assert_eq!(words(&situation), expected);
-        situation.voters.drain(..2);
-        assert!(words(&situation).ends_with(CONTINUE), "learners do not count");
-    }
-
-    #[test]
-    fn an_alarm_stops_the_writes_of_healthy_nodes() {
-        let situation = Situation { obstacle: Some("writes fail"), ..split(1, &[]) };
-        assert_eq!(words(&situation), "all 5 nodes are running; writes fail");
-    }
-}
+mod tests;

@@ -11,13 +11,16 @@ pub mod remedy;
 use std::fmt;
 
 use kvraft_advice::{Advice, Kvctl};
+use kvraft_consensus::FaultModel;
+use kvraft_consensus::roster::Roster;
 use kvraft_control::{ClusterStatus, State};
-use kvraft_health::{DatabaseSize, Health, HealthReport, Problem, ProblemKind};
+use kvraft_health::{DatabaseSize, Health, HealthReport, LongestLog, Problem, ProblemKind};
 use kvraft_text::units::short_size;
 use kvraft_types::NodeId;
 use remedy::Store;
 
 pub use headline::Headline;
+pub use remedy::Access;
 
 #[derive(Clone, Debug)]
 pub struct Diagnosis {
@@ -39,22 +42,16 @@ pub struct Diagnosis {
     paused: Vec<NodeId>,
 }
 
-/// Means that a user has to repair the nodes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Access {
-    /// The nodes run on this machine.
-    Supervisor,
-    /// kvctl reaches their hosts, and so can end faults.
-    Hosts,
-    Endpoints,
-}
-
 impl Diagnosis {
     pub fn of(status: &ClusterStatus) -> Diagnosis {
         let health = &status.health;
         let faults = &status.active_faults;
         let without_data = &status.without_data;
-        let headline = Headline::of(status, kvraft_text::unix_millis());
+        let has_leader = |node| {
+            let report = status.node(node).and_then(|state| state.report.as_ref());
+            report.is_none_or(|report| report.leader.is_some())
+        };
+        let headline = Headline::of(health, &status.roster(), status.leader, has_leader);
         let in_states = |states: &[State]| -> Vec<NodeId> {
             status.nodes.iter().filter(|it| states.contains(&it.state)).map(|it| it.node).collect()
         };
@@ -81,8 +78,9 @@ impl Diagnosis {
 
     /// Diagnoses a cluster without a supervisor, of which only the health is known.
     pub fn of_health(health: &HealthReport) -> Diagnosis {
+        let roster = Roster::of(FaultModel::Crash, health.members.clone());
         Diagnosis {
-            headline: Headline::of_health(health),
+            headline: Headline::of(health, &roster, None, |_| true),
             details: health.problems.iter().map(|problem| problem.detail.clone()).collect(),
             causes: Vec::new(),
             health: health.clone(),
@@ -138,8 +136,10 @@ impl Diagnosis {
         let of_problem = problems.find_map(|it| remedy::of_problem(kvctl, store, health, it));
         // An alarm outlasts every fault, but clearing it needs a quorum.
         let has_alarm = [AlarmCorrupt, AlarmNospace, OverQuota].iter().any(|it| health.has(*it));
-        let of_nodes =
-            self.restore_nodes(kvctl, access).or_else(|| self.replace_node(kvctl, store));
+        let of_nodes = self
+            .restore_nodes(kvctl, access)
+            .or_else(|| self.recover(kvctl, access))
+            .or_else(|| self.replace_node(kvctl, store));
         let known = if has_alarm { of_problem.or(of_nodes) } else { of_nodes.or(of_problem) };
         let of_room = self.nearly_full.filter(|_| health.problems.is_empty());
         let known = known.or_else(|| of_room.map(|_| remedy::make_room(kvctl, store)));
@@ -172,6 +172,16 @@ impl Diagnosis {
         }
         let (texts, commands): (Vec<_>, Vec<_>) = steps.into_iter().unzip();
         (!texts.is_empty()).then(|| Advice::new(texts.join(", and "), commands))
+    }
+
+    fn recover(&self, kvctl: &Kvctl, access: Access) -> Option<Advice> {
+        let recovery = remedy::recover(kvctl, access, &self.health)?;
+        let by_hand = || Advice::by_hand("put the damaged files back, or restore a backup");
+        Some(if self.can_replace_members {
+            recovery
+        } else {
+            by_hand().with_runbook("quorum-loss")
+        })
     }
 
     /// A node that has forgotten its votes must not return under its old number.
@@ -226,7 +236,14 @@ fn details(status: &ClusterStatus, headline: &Headline) -> Vec<String> {
         .filter(|it| health.problems.iter().all(|of| !of.nodes.contains(&it.node)));
     let of_others = others
         .filter_map(|it| Some(format!("node {}: {}", it.node, it.problem.as_ref()?.trim_end())));
-    headline.quorum_rule().into_iter().chain(problems).chain(of_others).collect()
+    let of_damage = health.longest_log.map(|LongestLog { node, last_index }| {
+        format!(
+            "too many nodes are damaged for a quorum; node {node} has the longest log, up to entry \
+             {last_index}"
+        )
+    });
+    let summary = of_damage.or_else(|| headline.quorum_rule());
+    summary.into_iter().chain(problems).chain(of_others).collect()
 }
 
 fn causes(status: &ClusterStatus) -> Vec<String> {

@@ -1,13 +1,16 @@
 //! Remedies for the problems of a cluster.
 //!
-//! A remedy must work when its commands run once, as printed. None of them destroys current data.
+//! A remedy must work when its commands run once, as printed. None of them destroys current data
+//! without asking.
 
 use std::net::SocketAddr;
 
 use kvraft_advice::{Advice, Command, Kvctl};
+use kvraft_consensus::roster::{Absence, Member, MemberRole};
 use kvraft_etcd_client::known_bugs::{Version, defragmentation_bugs};
 use kvraft_etcd_client::survey::{Survey, SurveyedMember};
 use kvraft_health::{HealthReport, Problem, ProblemKind};
+use kvraft_node_files::DataDirectory;
 
 /// Kind of a cluster, as far as its remedies differ.
 #[derive(Clone, Copy, Debug)]
@@ -17,6 +20,41 @@ pub enum Store<'a> {
     LocalEtcd(Option<SocketAddr>),
     /// An etcd at endpoints, with its members if they were asked.
     ForeignEtcd(Option<&'a Survey>),
+}
+
+/// Means that a user has to repair the nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Access {
+    /// The nodes run on this machine.
+    Supervisor,
+    /// kvctl reaches their hosts, and so can end faults.
+    Hosts,
+    Endpoints,
+}
+
+/// Returns the remedy for a cluster whose damaged voters block every quorum.
+pub(crate) fn recover(kvctl: &Kvctl, access: Access, health: &HealthReport) -> Option<Advice> {
+    let node = health.longest_log?.node;
+    let commands = match access {
+        Access::Supervisor => {
+            // One log may have the entries that another one lacks.
+            let has_log = |member: &&Member| {
+                member.role != MemberRole::Learner
+                    && matches!(member.absence, None | Some(Absence::Repairing | Absence::DiskFull))
+            };
+            let survivors = health.members.iter().filter(has_log).map(|member| member.node);
+            let recover = kvctl.command("cluster recover").list("--from", survivors);
+            vec![kvctl.command("cluster down"), recover, kvctl.command("cluster up")]
+        }
+        Access::Hosts | Access::Endpoints => {
+            let recover =
+                Command::kvctl("cluster recover").option("--data", DataDirectory::DEFAULT);
+            vec![recover.comment(format!("on the host of node {node}, with its data directory"))]
+        }
+    };
+    let text = "unless the repairs end, or you can put the files back, recover from the longest \
+                log; the command shows the possible loss, and asks first";
+    Some(Advice::new(text, commands).with_runbook("corruption"))
 }
 
 /// Returns the remedy for a problem that the nodes' states and roles do not show.

@@ -38,7 +38,9 @@ pub async fn examine_local(cluster: &ClusterHandle) -> Result<Vec<DoctorCheck>, 
     }
     let store = at_endpoints(cluster).await?;
     let is_etcd = matches!(cluster.kind, Kind::LocalEtcd);
-    Ok(check_local_store(endpoints(&store, &cluster.selection.kvctl, is_etcd)).await)
+    let (_, status) = supervision::connect(cluster).await?;
+    let endpoints = endpoints(&store, &cluster.selection.kvctl, is_etcd);
+    Ok(check_local_store(endpoints, &status.health).await)
 }
 
 /// Returns the kind of the cluster, without asking its endpoints.

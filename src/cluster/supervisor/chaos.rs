@@ -47,7 +47,7 @@ use super::leadership::Leadership;
 use super::named_clients::NamedClients;
 use super::nodes::Nodes;
 use super::process_faults::ProcessFaults;
-use super::quorum_loss::Availability;
+use super::protection;
 use super::refusal::Refusal;
 use super::slow_faults;
 use super::state::StateFile;
@@ -57,6 +57,7 @@ use kvraft_chaos::{
     without_node,
 };
 use kvraft_config::steady_clock::steady_millis;
+use kvraft_consensus::roster::Change;
 use kvraft_control::named_clients::{ClientInjectionResult, check_known};
 use kvraft_control::{Action, EndedFault, HealResult, InjectionResult, Role, State};
 use kvraft_types::NodeId;
@@ -210,8 +211,7 @@ impl Faults {
         self.end_finished_faults();
         let danger = check_lies(&self.cluster, fault, &self.cluster.state().chaos.faults)?;
         Consent::of(&self.cluster.directory, yes).check(fault.spec.lasting_change())?;
-        let refuses = self.cluster.config().protected && !yes;
-        let loss = Availability::of(&self.leadership).check(|it| it.with_fault(fault), refuses)?;
+        let loss = protection::check(&self.leadership, &Vec::from_iter(fault.losses()), yes)?;
         let slowness = slow_faults::check(&self.leadership, fault);
         self.effects.check(fault)?;
         let chaos = &mut self.cluster.state_mut().chaos;
@@ -228,8 +228,7 @@ impl Faults {
         self.cluster.check_up()?;
         self.end_finished_faults();
         if !matches!(action, Action::Start | Action::Resume) {
-            let refuses = self.cluster.config().protected && !yes;
-            Availability::of(&self.leadership).check(|it| it.without_node(id), refuses)?;
+            protection::check(&self.leadership, &[Change::Lose(id)], yes)?;
         }
         let has_process = self.nodes.process(id).is_some();
         match action {

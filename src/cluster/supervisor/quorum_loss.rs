@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use super::leadership::Leadership;
-use super::refusal::{Danger, Refusal};
 use kvraft_chaos::{ClusterView, DirectedLink, Effects, Fault};
 use kvraft_consensus::FaultModel;
 use kvraft_control::State;
@@ -38,11 +37,6 @@ impl Availability {
         self
     }
 
-    pub fn without_node(mut self, id: NodeId) -> Availability {
-        self.working.remove(&id);
-        self
-    }
-
     pub fn with_voters(mut self, voters: &[NodeId]) -> Availability {
         self.view.voters = voters.iter().copied().collect();
         self
@@ -50,20 +44,6 @@ impl Availability {
 
     pub fn has_quorum(&self) -> bool {
         self.view.reaches_quorum(&self.working, &self.cut, self.model)
-    }
-
-    /// Returns a warning if `change` costs the quorum. With `refuses`, that is an error.
-    pub fn check(
-        self,
-        change: impl FnOnce(Availability) -> Availability,
-        refuses: bool,
-    ) -> Result<Option<Danger>, Refusal> {
-        let model = self.model;
-        if !self.has_quorum() || change(self).has_quorum() {
-            return Ok(None);
-        }
-        let danger = Danger::QuorumLoss(model);
-        if refuses { Err(Refusal::Protected(danger)) } else { Ok(Some(danger)) }
     }
 }
 

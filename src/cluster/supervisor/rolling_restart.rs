@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
+use kvraft_consensus::roster::{Absence, Change};
 use kvraft_control::{Action, ClusterStatus, ControlError, NodeState, State, SupervisorClient};
 use kvraft_text::units::short_duration;
 use kvraft_types::NodeId;
@@ -36,7 +37,7 @@ pub enum Rank {
 
 impl Rank {
     pub fn of(status: &ClusterStatus, node: NodeId) -> Rank {
-        match (status.leader == Some(node), is_ready(status, node)) {
+        match (status.leader == Some(node), status.health.absence_of(node).is_none()) {
             (true, _) => Rank::Leader,
             (false, true) => Rank::Follower,
             (false, false) => Rank::NotReady,
@@ -95,7 +96,7 @@ pub async fn wait_until_ready(
     let deadline = Instant::now() + timeout;
     loop {
         let status = supervisor.status().await?;
-        if status.leader.is_some() && is_ready(&status, node) {
+        if status.leader.is_some() && is_back(&status, node) {
             return Ok(());
         }
         if let Some(state) = status.node(node).filter(|it| it.state == State::CrashLooping) {
@@ -109,6 +110,9 @@ pub async fn wait_until_ready(
     }
 }
 
-fn is_ready(status: &ClusterStatus, node: NodeId) -> bool {
-    status.node(node).is_some_and(NodeState::is_ready)
+/// True if `node` is ready, and the quorum does not have to wait for it before the next restart.
+fn is_back(status: &ClusterStatus, node: NodeId) -> bool {
+    let is_awaited = status.health.absence_of(node).is_some_and(Absence::is_passing)
+        && !status.roster().survives(status.leader.map(Change::Lose));
+    status.node(node).is_some_and(NodeState::is_ready) && !is_awaited
 }

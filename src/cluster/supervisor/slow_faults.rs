@@ -1,12 +1,11 @@
 //! Prediction of whether injected delays make an election take longer than the nodes can wait.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::leadership::Leadership;
 use super::refusal::Danger;
 use kvraft_chaos::Fault;
-use kvraft_control::State;
+use kvraft_consensus::roster::{Absence, Member, Roster};
 use kvraft_types::NodeId;
 
 /// Returns a warning if `fault` takes an election beyond the limit of the timeouts.
@@ -16,15 +15,13 @@ pub(crate) fn check(leadership: &Leadership, fault: &Fault) -> Option<Danger> {
     if !model.capabilities().stable_leader {
         return None;
     }
-    let voters = leadership.view().voters;
-    let quorum = model.quorum(voters.len());
-    let running = &voters & &leadership.nodes.in_state(State::Running);
+    let roster = leadership.status().roster().after_return(Absence::is_passing);
     let limit = latency_limit(leadership);
     let state = leadership.cluster.state();
     let mut faults: Vec<&Fault> = state.chaos.active().collect();
-    let before = election_latency(&faults, &running, quorum)?;
+    let before = election_latency(&faults, &roster)?;
     faults.push(fault);
-    let after = election_latency(&faults, &running, quorum)?;
+    let after = election_latency(&faults, &roster)?;
     (after > before && after > limit).then_some(Danger::SlowElections { latency: after, limit })
 }
 
@@ -35,24 +32,23 @@ fn latency_limit(leadership: &Leadership) -> Duration {
     Duration::from_millis(adaptive.max().unwrap_or(fixed))
 }
 
-/// Returns the time that the fastest candidate among `voters` needs for the votes of a quorum, or
-/// `None` if it needs no other node or has no quorum.
-fn election_latency(
-    faults: &[&Fault],
-    voters: &BTreeSet<NodeId>,
-    quorum: usize,
-) -> Option<Duration> {
-    let of_candidate = |candidate: &NodeId| {
-        let vote = |voter: &NodeId| {
-            delay(faults, *candidate, *voter)
-                + disk_delay(faults, *voter)
-                + delay(faults, *voter, *candidate)
+/// Returns the time that the fastest candidate needs for the votes of a quorum, or `None` if it
+/// needs no other node or has no quorum.
+fn election_latency(faults: &[&Fault], roster: &Roster) -> Option<Duration> {
+    let voters = || roster.members().iter().filter(|member| member.counts());
+    let of_candidate = |candidate: &Member| {
+        let vote = |voter: &Member| {
+            let round_trip = delay(faults, candidate.node, voter.node)
+                + delay(faults, voter.node, candidate.node);
+            (voter != candidate).then(|| round_trip + disk_delay(faults, voter.node))
         };
-        let mut votes: Vec<_> = voters.iter().filter(|id| *id != candidate).map(vote).collect();
-        votes.sort();
-        Some(disk_delay(faults, *candidate) + *votes.get(quorum.checked_sub(2)?)?)
+        let is_enough = |time: &Option<Duration>| {
+            roster.is_quorum(|voter| voter.counts() && vote(voter) <= *time)
+        };
+        let last_vote = voters().map(vote).filter(is_enough).min()??;
+        Some(disk_delay(faults, candidate.node) + last_vote)
     };
-    voters.iter().filter_map(of_candidate).min()
+    voters().filter_map(of_candidate).min()
 }
 
 fn delay(faults: &[&Fault], from: NodeId, to: NodeId) -> Duration {

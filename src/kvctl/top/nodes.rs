@@ -82,12 +82,8 @@ fn row(view: &ViewState, node: &NodeState, extent: Option<LogExtent>, window: u6
     };
     let report = node.report.as_ref();
     let core = view.capabilities();
-    let role = match report.map(|it| it.role) {
-        Some(_) if !core.stable_leader => "voter".to_owned(),
-        Some(Role::PreCandidate) => "pre-cand.".to_owned(),
-        Some(role) => role.to_string(),
-        None => "-".to_owned(),
-    };
+    let role = view.status.as_ref().and_then(|status| status.describe_role(node)).unwrap_or("-");
+    let role = role.replace(Role::PreCandidate.as_str(), "pre-cand.");
     let number = |value: Option<u64>| value.map_or("-".to_owned(), |value| value.to_string());
     let commit = report.map(|it| it.commit_index.0);
     let lag = extent.as_ref().map(LogExtent::behind);

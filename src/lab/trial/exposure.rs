@@ -12,7 +12,6 @@ use serde::Serialize;
 use super::disturbances::{ActionKind, Disturbances, TimedFault};
 use super::evidence;
 use super::injected_fault::InjectedFault;
-use super::obstacles::cut_links;
 use kvraft_chaos::catalog::Stop;
 use kvraft_chaos::{Fault, FaultKind};
 use kvraft_checker::evidence::stores_value;
@@ -79,7 +78,7 @@ fn cut_off_reads(node: NodeId, history: &History, seen: &Disturbances, all: &[No
 
 /// True if the fault keeps a node from hearing a majority.
 fn cuts_off(fault: &Fault, node: NodeId, all: &[NodeId]) -> bool {
-    let unheard = cut_links(fault).filter(|(from, to)| *to == node && all.contains(from)).count();
+    let unheard = fault.cut_links().filter(|(from, to)| *to == node && all.contains(from)).count();
     2 * unheard >= all.len()
 }
 

@@ -10,7 +10,8 @@ use std::fmt;
 use super::check::Unmet;
 use super::disturbances::ActionKind;
 use super::wording::{counted, list};
-use kvraft_chaos::{DirectedLink, Fault};
+use kvraft_chaos::Fault;
+use kvraft_consensus::roster::{Absence, Change, Roster};
 use kvraft_control::{ClusterStatus, MembershipIntent, NodeState, State};
 use kvraft_health::Health;
 use kvraft_types::NodeId;
@@ -70,12 +71,6 @@ fn action_on(node: &NodeState) -> Option<ActionKind> {
     })
 }
 
-/// Returns the links on which a fault lets no message through.
-pub(crate) fn cut_links(fault: &Fault) -> impl Iterator<Item = DirectedLink> {
-    let cuts = fault.policy.cut || fault.policy.stall || fault.policy.loss >= 1.0;
-    fault.links.iter().copied().filter(move |_| cuts)
-}
-
 /// Returns the nodes that obstacles keep from following the leader.
 pub(crate) fn silenced_nodes(status: &ClusterStatus) -> Vec<NodeId> {
     let faults = &status.active_faults;
@@ -90,7 +85,7 @@ pub(crate) fn silencing(status: &ClusterStatus) -> Vec<Obstacle> {
     let faults = &status.active_faults;
     let mut faults = faults.clone();
     faults.retain(|fault| {
-        cut_links(fault).next().is_some()
+        fault.cut_links().next().is_some()
             || status.nodes.iter().any(|node| silences(fault, node, status))
     });
     Obstacle::all(status, &faults)
@@ -105,7 +100,7 @@ fn silences(fault: &Fault, node: &NodeState, status: &ClusterStatus) -> bool {
     };
     // A fault may have crashed its node, but is not the reason why a user has paused or stopped it.
     let is_down_unasked = node.state != State::Running && action_on(node).is_none();
-    cut_links(fault).any(is_link_to_leader)
+    fault.cut_links().any(is_link_to_leader)
         || effects.takes_away()
         || effects.kill_interval_millis.is_some()
         || effects.disk.is_some_and(|disk| disk.full)
@@ -116,14 +111,12 @@ fn silences(fault: &Fault, node: &NodeState, status: &ClusterStatus) -> bool {
 pub fn serves_despite_obstacles(status: &ClusterStatus) -> bool {
     let silenced = silenced_nodes(status);
     let others = || status.nodes.iter().filter(|it| !silenced.contains(&it.node));
-    let voters = status.view().voters;
-    let serving = others().filter(|it| voters.contains(&it.node)).count();
     !silenced.is_empty()
         // Such a node may only be restarting, after a fault of the run itself.
         && status.nodes.iter().all(|it| it.state != State::Stopping)
         && status.health.health != Health::NotReady
         && others().all(NodeState::is_ready)
-        && status.fault_model().is_quorum(serving, voters.len())
+        && status.roster().survives(silenced.iter().copied().map(Change::Lose))
 }
 
 /// True if obstacles that outlast the Unix time `deadline_millis` leave no quorum.
@@ -131,11 +124,12 @@ pub(crate) fn prevents_quorum(status: &ClusterStatus, deadline_millis: u64) -> b
     let faults = &status.active_faults;
     let is_lasting = |fault: &&Fault| fault.flap.is_none() && !fault.is_over(deadline_millis);
     let (lasting, passing): (Vec<_>, Vec<_>) = faults.iter().partition(is_lasting);
-    let can_run = |node: &&NodeState| {
-        !matches!(node.state, State::Stopped | State::Paused)
-            || passing.iter().any(|fault| fault.nodes.contains(&node.node))
+    let stays_down = |node: &NodeState| {
+        matches!(node.state, State::Stopped | State::Paused)
+            && !passing.iter().any(|fault| fault.nodes.contains(&node.node))
     };
-    let running = status.nodes.iter().filter(can_run).map(|it| it.node).collect();
-    let cut = lasting.into_iter().flat_map(cut_links).collect();
-    !status.view().reaches_quorum(&running, &cut, status.fault_model())
+    let absence = |node| status.node(node).is_none_or(stays_down).then_some(Absence::Down);
+    let cuts = lasting.into_iter().flat_map(Fault::cut_links);
+    let roster = Roster::new(status.fault_model(), &status.configuration(), absence);
+    !roster.survives(cuts.map(|(from, to)| Change::Cut(from, to)))
 }

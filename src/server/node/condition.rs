@@ -96,8 +96,11 @@ impl<C: WireFormat, D: Disk> ConditionMonitor<C, D> {
     /// Returns the condition that belongs to the current `status`.
     pub fn condition(&self, status: &NodeStatus) -> Condition {
         let speed = self.speed();
+        let replica = self.view.status();
         self.service.complete(Condition {
             not_ready: (self.readiness)().err(),
+            is_repairing: replica.repair.is_some(),
+            log_end: Some((replica.consensus.last_term, replica.consensus.last_index)),
             alarms: self.alarms(),
             stalled: self.stalled(status),
             state: self.view.replica.borrow().with_state(summary).flatten(),

@@ -12,6 +12,7 @@ use crate::paper::server::{Server, configuration, pre_vote, request_vote, voters
 struct Group {
     servers: Vec<Server>,
     down: BTreeSet<u64>,
+    cuts: Vec<[u64; 2]>,
     loses_entries: bool,
     starts: u64,
 }
@@ -29,8 +30,13 @@ impl Group {
             )
         };
         let servers = (1..=size).map(start).collect();
-        let mut group =
-            Group { servers, down: BTreeSet::new(), loses_entries: false, starts: size };
+        let mut group = Group {
+            servers,
+            down: BTreeSet::new(),
+            cuts: Vec::new(),
+            loses_entries: false,
+            starts: size,
+        };
         group.act(1, Server::campaign);
         assert_eq!(group.server(1).role(), Role::Leader);
         group
@@ -50,7 +56,8 @@ impl Group {
                     }
                     _ => false,
                 };
-                if !self.down.contains(&to) && !is_lost {
+                let is_cut = self.cuts.contains(&[from, to]) || self.cuts.contains(&[to, from]);
+                if !self.down.contains(&to) && !is_lost && !is_cut {
                     outboxes.push_back((to, self.server(to).receive(from, message)));
                 }
             }
@@ -144,6 +151,50 @@ fn its_own_read_is_not_confirmed_by_a_leader_that_it_has_helped_to_depose() {
     assert_eq!((group.leaders(), group.server(2).status().leader), (vec![1], Some(NodeId(1))));
     group.act(2, Server::read);
     assert_eq!(group.server(2).served, []);
+}
+
+/// The shortened log names only two voters, so the answer of the deposed leader seems enough.
+#[test]
+fn its_own_read_is_not_confirmed_after_it_has_lost_a_change_of_the_members() {
+    let mut group = Group::new(3);
+    group.down = [1].into();
+    group.run(3_000);
+    let [leader] = group.leaders()[..] else { panic!("there is no leader") };
+    group.act(leader, |leader| leader.propose("unknown to server 1"));
+
+    group.server(2).log[0] = configuration(1, 1, voters(1..=2));
+    group.lose_end(2);
+    group.down = [3].into();
+    group.loses_entries = true;
+    group.run(100);
+    assert_eq!(group.server(2).status().leader, Some(NodeId(1)));
+    assert_eq!(group.server(2).raft.recovering(), Some(BTreeSet::new()));
+    let sent = group.server(2).read();
+    assert!(!sent.iter().any(|(_, message)| matches!(message, Message::ReadIndex { .. })));
+}
+
+#[test]
+fn a_leader_whose_majority_needs_it_makes_way_for_a_working_majority() {
+    let mut group = Group::new(5);
+    group.cuts = vec![[3, 4], [3, 5]];
+    group.lose_end(3);
+    group.run(1_000);
+    assert_eq!((group.leaders(), group.is_recovering(3)), (vec![1], true));
+
+    group.cuts.extend([[1, 4], [1, 5]]);
+    group.run(3_000);
+    let [leader] = group.leaders()[..] else { panic!("there is no leader") };
+    group.act(leader, |leader| leader.propose("x"));
+    assert_eq!(group.server(leader).commit(), group.server(leader).last());
+}
+
+#[test]
+fn a_leader_stays_while_it_gives_the_entries_back() {
+    let mut group = Group::new(2);
+    group.lose_end(2);
+    group.loses_entries = true;
+    group.run(3_000);
+    assert_eq!((group.leaders(), group.server(1).term()), (vec![1], 2));
 }
 
 #[test]

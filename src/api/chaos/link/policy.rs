@@ -100,6 +100,11 @@ impl Policy {
         Policy { cut: true, ..Policy::default() }
     }
 
+    /// Returns true if the policy lets no message through.
+    pub fn passes_nothing(&self) -> bool {
+        self.cut || self.stall || self.loss >= 1.0
+    }
+
     /// Returns true if the policy has no faults.
     pub fn is_empty(&self) -> bool {
         !self.cut

@@ -10,6 +10,7 @@ use futures::future::join_all;
 use super::Endpoints;
 use crate::finding::DoctorCheck;
 use kvraft_advice::{Advice, Kvctl};
+use kvraft_consensus::roster::{self, Absence};
 use kvraft_diagnosis::remedy::Store;
 use kvraft_etcd_client::scrape::{Metrics, ScrapeError};
 use kvraft_etcd_client::survey::{Contact, Survey, lacks_role};
@@ -94,8 +95,15 @@ pub struct Examination<'a> {
 }
 
 impl Examination<'_> {
-    pub async fn of(cluster: Endpoints<'_>) -> Examination<'_> {
-        let survey = Survey::take(cluster.client, cluster.tls).await;
+    /// Leaves out the `members` under repair, which have no data to examine yet.
+    pub async fn of<'a>(cluster: Endpoints<'a>, members: &[roster::Member]) -> Examination<'a> {
+        let mut survey = Survey::take(cluster.client, cluster.tls).await;
+        for surveyed in survey.iter_mut().flat_map(|survey| &mut survey.members) {
+            let member = members.iter().find(|member| member.node.0 == surveyed.listed.id);
+            if let Some(absence @ Absence::Repairing) = member.and_then(|member| member.absence) {
+                surveyed.contact = Err(format!("it {}", absence.describe()));
+            }
+        }
         let survey =
             survey.map_err(|error| Obstacle::of_call("the members' status", &error, cluster.kvctl));
         let mut examination = Examination { cluster, survey, members: Vec::new() };

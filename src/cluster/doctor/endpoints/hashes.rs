@@ -7,6 +7,7 @@ use tokio::time::sleep;
 use super::examination::{Examination, Obstacle, name_of, statuses};
 use crate::finding::DoctorCheck;
 use kvraft_advice::Advice;
+use kvraft_consensus::FaultModel;
 use kvraft_etcd_client::survey::{Contact, Survey};
 use kvraft_etcd_client::{Client, Error, Options, Reason, Revision, pb};
 use kvraft_health::{HealthReport, ProblemKind};
@@ -88,12 +89,13 @@ pub async fn compare(examination: &Examination<'_>, health: Option<&HealthReport
         Ok(survey) => survey,
         Err(obstacle) => return Comparison::Unknown(obstacle.clone()),
     };
-    let voters = survey.members.iter().filter(|member| !member.listed.is_learner).count();
+    let voters = survey.configuration().voters.len();
     // A member that has lost the last write is at a revision up to which all hashes agree.
     let mut problems = health.iter().flat_map(|it| &it.problems);
     if let Some(problem) = problems.find(|it| it.kind == ProblemKind::StatesDiffer) {
         // The problem spares only members that agree with a quorum, but a silent one is not named.
-        let is_minority = survey.voters().count().saturating_sub(problem.nodes.len()) > voters / 2;
+        let agreeing = survey.voters().count().saturating_sub(problem.nodes.len());
+        let is_minority = FaultModel::Crash.is_quorum(agreeing, voters);
         let outliers = problem.nodes.iter().map(|node| node.0).filter(|_| is_minority).collect();
         return Comparison::Different { finding: problem.detail.clone(), outliers };
     }
@@ -163,7 +165,8 @@ fn compare_hashes(hashes: &[Hash], voters: usize) -> Option<Comparison> {
     let each = Vec::from_iter(each).join(", ");
     let finding = format!("the data differs at revision {}: {each}", basis.revision);
     let holders = |value| comparable.iter().filter(|it| it.value == value).count();
-    let majority = comparable.iter().find(|it| holders(it.value) > voters / 2);
+    let majority =
+        comparable.iter().find(|hash| FaultModel::Crash.is_quorum(holders(hash.value), voters));
     let outliers = comparable.iter().filter(|it| majority.is_some_and(|of| it.value != of.value));
     Some(Comparison::Different { finding, outliers: outliers.map(|it| it.id).collect() })
 }

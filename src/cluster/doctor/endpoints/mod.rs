@@ -17,6 +17,7 @@ use self::examination::Examination;
 use super::cluster;
 use super::finding::{CheckStatus, DoctorCheck};
 use kvraft_advice::Kvctl;
+use kvraft_consensus::FaultModel;
 use kvraft_diagnosis::{Access, Diagnosis};
 use kvraft_etcd_client::Client;
 use kvraft_etcd_client::health::judge;
@@ -37,7 +38,7 @@ pub struct Endpoints<'a> {
 
 /// Examines an etcd, including its versions and their known bugs.
 pub async fn check_etcd(etcd: Endpoints<'_>) -> Vec<DoctorCheck> {
-    let examination = Examination::of(etcd).await;
+    let examination = Examination::of(etcd, &[]).await;
     let mut health = None;
     let mut checks = match &examination.survey {
         Ok(survey) => {
@@ -59,12 +60,12 @@ pub async fn check_etcd(etcd: Endpoints<'_>) -> Vec<DoctorCheck> {
 
 /// Returns the checks that kvraft and etcd share.
 pub async fn check_store(cluster: Endpoints<'_>, health: &HealthReport) -> Vec<DoctorCheck> {
-    check_examined(&Examination::of(cluster).await, Some(health)).await
+    check_examined(&Examination::of(cluster, &health.members).await, Some(health)).await
 }
 
 /// Returns the checks of a local cluster's store that the checks of its machine do not cover.
-pub async fn check_local_store(cluster: Endpoints<'_>) -> Vec<DoctorCheck> {
-    let examination = &Examination::of(cluster).await;
+pub async fn check_local_store(cluster: Endpoints<'_>, health: &HealthReport) -> Vec<DoctorCheck> {
+    let examination = &Examination::of(cluster, &health.members).await;
     let (lag, comparison, syncs) = tokio::join!(
         lag::check(examination),
         hashes::compare(examination, None),
@@ -101,12 +102,12 @@ fn check_etcd_voters(survey: &Survey) -> DoctorCheck {
         );
         return DoctorCheck::warn("voters", finding, "name the members themselves in --endpoints");
     }
-    check_voters(survey.members.iter().filter(|member| !member.listed.is_learner).count())
+    check_voters(survey.configuration().voters.len())
 }
 
 pub fn check_voters(voters: usize) -> DoctorCheck {
     const NAME: &str = "voters";
-    let finding = format!("{voters}, of which {} may fail", voters.saturating_sub(1) / 2);
+    let finding = format!("{voters}, of which {} may fail", FaultModel::Crash.tolerated(voters));
     match voters >= 3 && !voters.is_multiple_of(2) {
         true => DoctorCheck::ok(NAME, finding),
         false => DoctorCheck::warn(NAME, finding, "run an odd number of hosts, at least three"),

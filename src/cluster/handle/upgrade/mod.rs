@@ -13,6 +13,7 @@ use super::etcd_program::{check_program, find_program};
 use super::{ClusterHandle, HandleError};
 use kvraft_config::ClusterConfig;
 use kvraft_config::etcd::{EtcdSettings, flag_name};
+use kvraft_consensus::roster::{Absence, Change};
 use kvraft_control::ClusterStatus;
 use kvraft_engine::Feature;
 use kvraft_supervisor::launch;
@@ -63,8 +64,8 @@ fn check_members(
         return Err(UpgradeError::DownBefore(down).into());
     }
     let config = ClusterConfig::read(&cluster.directory()?.cluster_toml())?;
-    let voters = status.view().voters.len();
-    let has_spare = config.fault_model().is_quorum(voters.saturating_sub(1), voters);
+    let roster = status.roster().after_return(Absence::is_passing);
+    let has_spare = status.nodes.iter().all(|state| roster.survives([Change::Lose(state.node)]));
     if config.protected && !has_spare && !request.may_lose_quorum {
         return Err(UpgradeError::CostsQuorum.into());
     }

@@ -9,6 +9,7 @@ use std::time::Duration;
 use super::poll::{POLL_INTERVAL, RemotePoller};
 use kvraft_client::{Client, Options};
 use kvraft_config::PeerEndpoint;
+use kvraft_consensus::roster::{Absence, Member};
 use kvraft_control::State;
 use kvraft_control::health::silence_of;
 use kvraft_health::Silence;
@@ -39,12 +40,11 @@ fn places_to_ask(poller: &RemotePoller) -> Vec<PeerEndpoint> {
     let running = poller.nodes.in_state(State::Running);
     let reports = Vec::from_iter(running.iter().filter_map(|id| poller.nodes.report(*id)));
     let witnesses = Vec::from_iter(reports.iter().map(|report| &**report));
-    let view = poller.leadership.view();
-    let (seen, unseen): (Vec<_>, Vec<_>) = view.voters.iter().partition(|id| running.contains(id));
-    let may_run = |id| silence_of(id, &witnesses) == Silence::Unconfirmed;
-    let sees_leader = view.leader.is_some_and(|leader| running.contains(&leader));
-    let sees_quorum = seen.len() > view.voters.len() / 2;
-    if (sees_leader && sees_quorum) || !unseen.into_iter().any(may_run) {
+    let status = poller.leadership.status();
+    let roster = status.roster().after_return(|absence| absence != Absence::Silent);
+    let may_run = |member: &Member| silence_of(member.node, &witnesses) == Silence::Unconfirmed;
+    let sees_leader = status.leader.is_some_and(|leader| running.contains(&leader));
+    if (sees_leader && roster.has_quorum()) || !roster.absent_voters().any(may_run) {
         return Vec::new();
     }
     let followers = witnesses.iter().filter(|report| report.leader.is_some());
