@@ -50,6 +50,7 @@ struct HostDescription {
       ancestors  @12 :List(UInt64);  # clusters that this one replaces, by recovery or restore
       term       @13 :UInt64;
       acknowledged @14 :List(Acknowledged);  # own last entry; of a leader, also each follower's
+      isDamaged  @16 :Bool;       # it does not vote until its log is repaired
     }
   }
 

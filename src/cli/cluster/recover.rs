@@ -25,6 +25,7 @@ use kvraft_handle::error::Runbook;
 use kvraft_handle::recovery::{Kept, PlannedRecovery, Proposal, RecoveryRequest};
 use kvraft_supervisor::recover::{
     self, Comparison, HostChanges, Neighbours, RecoveryPlan, RecoveryResult, Survivor,
+    UnusedEntries,
 };
 use kvraft_types::{ClusterId, NodeId};
 
@@ -39,6 +40,10 @@ use kvraft_types::{ClusterId, NodeId};
 /// The revision jumps ahead and the history is compacted, so that no fencing token is issued twice.
 /// Data that was copied while it was in use, or that has gone back to an older copy, also starts
 /// through this command.
+///
+/// A survivor's log may be damaged. The command uses the intact entries of all survivors, also
+/// those behind damage, up to the first one that is lost everywhere. It names the files with later
+/// entries, and keeps them.
 ///
 /// The command also reads the logs of the other nodes. It refuses if one of them has writes that
 /// may have been acknowledged and would be lost, unless you pass --force.
@@ -65,10 +70,10 @@ Examples:
 JSON fields: schema_version, survivors: node, term, last_index, last_term, committed (at least),
 goes (first and last entry that this node has and the chosen one lacks), problem; chosen,
 voters_before, missing, voters_after, retired, term, index (the missing nodes' entries from this
-index on are lost), acknowledged_may_be_lost, done, backup (null: dry run); for etcd also
-added (the new nodes), commands")]
+index on are lost), acknowledged_may_be_lost, unused (if intact entries follow a lost one): file,
+first, last; done, backup (null: dry run); for etcd also added (the new nodes), commands")]
 pub struct Recover {
-    /// Survivors: nodes whose data is intact
+    /// Survivors: nodes that still have data, even if it is damaged
     #[arg(long, required_unless_present = "data", value_delimiter = ',', value_name = "IDS",
           conflicts_with = "peers",
           value_parser = connection::parse_node)]
@@ -193,7 +198,7 @@ async fn check_voters(
     };
     let running: Vec<_> = join_all(voters.iter().map(runs)).await.into_iter().flatten().collect();
     plan.missing.retain(|node| !running.contains(node));
-    if running.is_empty() || 2 * plan.missing.len() >= plan.voters_before.len() || is_forced {
+    if running.is_empty() || !plan.is_quorum(|node| !plan.missing.contains(node)) || is_forced {
         return Ok(());
     }
     let why = format!("the quorum is not lost; running nodes: {}", format_ids(&running));
@@ -252,7 +257,7 @@ fn print_whole_log_plan(plan: &RecoveryPlan, comparison: &Comparison) -> Result<
             "LOST, if the other nodes have them: all entries from {index} on. Acknowledged writes \
              may be among them, also on the nodes that still answer."
         ),
-        true if 2 * plan.missing.len() <= plan.voters_before.len() => format!(
+        true if !plan.is_quorum(|node| plan.missing.contains(node)) => format!(
             "LOST, if the missing nodes had them: all entries from {index} on. Acknowledged writes \
              may be among them, because the members have changed since, or the data is a copy."
         ),
@@ -262,11 +267,22 @@ fn print_whole_log_plan(plan: &RecoveryPlan, comparison: &Comparison) -> Result<
         ),
         false => "No acknowledged write is lost: every majority includes a survivor.".to_owned(),
     })?;
+    let is_damaged = |node: &Survivor| node.problem.is_some() && node.last_index.is_some();
+    let kept = match plan.survivors.iter().any(is_damaged) {
+        true => format!("the entries before {index}, in the log of node {}", plan.chosen),
+        false => format!("everything that node {} holds", plan.chosen),
+    };
     output::line(format!(
-        "KEPT: everything that node {} holds. Its last entries may never have been acknowledged; \
-         they now count as committed.",
-        plan.chosen
+        "KEPT: {kept}. Its last entries may never have been acknowledged; they now count as \
+         committed."
     ))?;
+    for UnusedEntries { file, first, last } in &plan.unused {
+        output::line(format!(
+            "NOT USED: the intact entries {first} to {last} in {}, because an earlier one is lost. \
+             The file is kept, in the backup if it belongs to the chosen node.",
+            file.display()
+        ))?;
+    }
     output::line(format!(
         "after recovery: voters {}; retired (data kept): {}",
         format_ids(&plan.voters_after),

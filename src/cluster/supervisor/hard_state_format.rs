@@ -1,5 +1,7 @@
 //! A core's hard state, for the tools that work on the log of a stopped node.
 
+use bytes::Bytes;
+
 use kvraft_consensus::{Consensus, TermAndVote, ToBytes};
 use kvraft_types::Term;
 
@@ -8,7 +10,7 @@ use kvraft_types::Term;
 pub struct HardStateFormat {
     core: &'static str,
     decode: fn(&[u8]) -> Option<TermAndVote>,
-    is_after_loss: fn(&[u8]) -> bool,
+    after_loss: fn(&[u8]) -> Option<Vec<u8>>,
     encode: fn(Term) -> Option<Vec<u8>>,
 }
 
@@ -18,24 +20,28 @@ impl HardStateFormat {
         HardStateFormat {
             core: C::NAME,
             decode: |bytes| Some(C::term_and_vote(&C::HardState::from_bytes(bytes)?)),
-            is_after_loss: |bytes| {
-                C::HardState::from_bytes(bytes)
-                    .is_some_and(|state| C::after_loss(&state) == Some(state))
-            },
+            after_loss: |bytes| Some(C::after_loss(&C::HardState::from_bytes(bytes)?)?.to_bytes()),
             encode: |term| Some(C::hard_state_in(term)?.to_bytes()),
         }
     }
 
     /// Returns the term and the vote in `bytes`, which are empty if the node never wrote any.
-    /// Fails for a log that may lack entries which its node has acknowledged.
     pub(crate) fn decode(self, bytes: &[u8]) -> Result<TermAndVote, String> {
         if bytes.is_empty() {
             return Ok(TermAndVote::default());
         }
-        if (self.is_after_loss)(bytes) {
-            return Err("it has lost its end, and the node has not finished its repair".to_owned());
-        }
         (self.decode)(bytes).ok_or_else(|| format!("cannot decode its {} hard state", self.core))
+    }
+
+    /// Returns true for the hard state of a log that may lack entries which it has acknowledged.
+    pub(crate) fn is_after_loss(self, bytes: &[u8]) -> bool {
+        (self.after_loss)(bytes).is_some_and(|after| after == bytes)
+    }
+
+    /// Returns such a hard state for a member in `term`.
+    pub(crate) fn encode_after_loss(self, term: Term) -> Result<Bytes, String> {
+        let after = (self.after_loss)(&self.encode(term)?.0);
+        after.map(Bytes::from).ok_or_else(|| format!("{} cannot recover from a loss", self.core))
     }
 
     /// Returns the hard state of a member that has entered `term` and promised nothing in it.

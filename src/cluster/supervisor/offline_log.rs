@@ -3,7 +3,7 @@
 //!
 //! # Safety
 //!
-//! - The node cannot run meanwhile, because the disk's lock is the node's own.
+//! - The node cannot run during a change, because the disk's lock is the node's own.
 //! - An inspection changes nothing. Opening a log normally truncates a torn write and removes
 //!   leftover files. So the inspection uses a disk that ignores writes.
 //! - A change is atomic. A configuration is appended as one durable group. A log that begins with a
@@ -20,8 +20,7 @@ use kvraft_hosts::offline::{OfflineLog, RewriteError};
 use kvraft_hosts::revision_jump::RevisionJump;
 use kvraft_kv::StateMachine;
 use kvraft_storage::{
-    Completion, Disk, DiskError, FileDisk, Identity, LogError, LogOptions, Operation, OperationId,
-    Outcome, ReadOnlyDisk, Recovered, SegmentLog, inspect,
+    FileDisk, Identity, LogError, LogOptions, ReadOnlyDisk, Recovered, SegmentLog, inspect,
 };
 use kvraft_types::{LogIndex, Term};
 
@@ -32,6 +31,27 @@ pub enum OfflineError {
     Log { directory: PathBuf, source: LogError },
     #[error("{}: {why}", directory.display())]
     Wrong { directory: PathBuf, why: String },
+    #[error("{}: it has lost its end, and its repair is not finished", directory.display())]
+    Recovering { directory: PathBuf },
+}
+
+impl OfflineError {
+    /// Returns true if the log is the right one, but has lost a part.
+    pub(crate) fn is_damage(&self) -> bool {
+        use LogError::{Corrupt, DamagedSnapshot, MissingSegment, MissingSnapshot, NotInitialised};
+        match self {
+            OfflineError::Log { source, .. } => matches!(
+                source,
+                Corrupt { .. }
+                    | MissingSegment { .. }
+                    | DamagedSnapshot { .. }
+                    | MissingSnapshot { .. }
+                    | NotInitialised
+            ),
+            OfflineError::Wrong { .. } => false,
+            OfflineError::Recovering { .. } => true,
+        }
+    }
 }
 
 /// Contents of a log.
@@ -47,8 +67,8 @@ pub struct LogSummary {
     pub snapshot: LogIndex,
     /// First index and term of each run of entries with the same term.
     pub term_runs: Vec<(LogIndex, Term)>,
-    /// True if the log ends with a torn write, which is ignored.
-    pub torn: bool,
+    /// Damage of the files. The other fields then describe what can be salvaged.
+    pub damage: Option<String>,
 }
 
 impl LogSummary {
@@ -58,7 +78,15 @@ impl LogSummary {
         run.filter(|_| index <= self.last_index).map(|(_, term)| *term)
     }
 
-    fn from(recovered: Recovered, format: HardStateFormat) -> Result<LogSummary, String> {
+    /// Returns the term and the index of the last entry.
+    pub(crate) fn end(&self) -> (Term, LogIndex) {
+        (self.last_term, self.last_index)
+    }
+
+    pub(crate) fn from(
+        recovered: Recovered,
+        format: HardStateFormat,
+    ) -> Result<LogSummary, String> {
         let hard_state = format.decode(&recovered.hard_state)?;
         let newest = recovered.configurations.last().map(|(_, configuration)| configuration);
         let last_term = recovered.term_runs.last().map(|(_, term)| *term);
@@ -69,72 +97,23 @@ impl LogSummary {
             configuration: newest.unwrap_or(&recovered.snapshot.configuration).clone(),
             snapshot: recovered.snapshot.index,
             term_runs: recovered.term_runs,
-            torn: recovered.tear.is_some(),
+            damage: None,
         })
     }
 }
 
-/// Disk that ignores writes.
-struct WriteIgnoringDisk(FileDisk);
-
-impl Disk for WriteIgnoringDisk {
-    fn submit(&mut self, operation: Operation) -> OperationId {
-        self.0.submit(operation)
-    }
-
-    fn complete(&mut self) -> Option<Completion> {
-        self.0.complete()
-    }
-
-    fn execute(&mut self, operation: Operation) -> Result<Outcome, DiskError> {
-        match operation {
-            Operation::List | Operation::Read { .. } | Operation::FindData { .. } => {
-                self.0.execute(operation)
-            }
-            _ => Ok(Outcome::Done),
-        }
-    }
-}
-
-/// Inspects the log in `directory` without changing it.
+/// Inspects the log in `directory` without changing it. Its node may run, but files that change
+/// meanwhile can cause an error.
 pub fn inspect(
     directory: &Path,
     identity: Identity,
     format: HardStateFormat,
 ) -> Result<LogSummary, OfflineError> {
-    let failed = |source| OfflineError::Log { directory: directory.to_owned(), source };
-    if !directory.exists() {
-        return Err(failed(LogError::NotInitialised));
+    let recovered = within(directory, || Ok(open_read_only(directory, identity)?.recovered))?;
+    if format.is_after_loss(&recovered.hard_state) {
+        return Err(OfflineError::Recovering { directory: directory.to_owned() });
     }
-    let disk = WriteIgnoringDisk(open_disk(directory).map_err(failed)?);
-    let (_, recovered) = SegmentLog::open(disk, identity, LogOptions::default()).map_err(failed)?;
-    LogSummary::from(recovered, format)
-        .map_err(|why| OfflineError::Wrong { directory: directory.to_owned(), why })
-}
-
-/// Like [`inspect`], but the node may run. Files that change meanwhile can cause an error.
-pub(crate) fn view(
-    directory: &Path,
-    identity: Identity,
-    format: HardStateFormat,
-) -> Result<LogSummary, OfflineError> {
-    within(directory, || {
-        let recovered = open_read_only(directory, identity)?.recovered;
-        LogSummary::from(recovered, format).map_err(RewriteError::Failed)
-    })
-}
-
-/// Like [`view`], but skips damaged entries if it can identify them.
-pub(crate) fn view_damaged(
-    directory: &Path,
-    identity: Identity,
-    format: HardStateFormat,
-) -> Result<LogSummary, OfflineError> {
-    within(directory, || {
-        let disk = read_only_disk(directory)?;
-        let (_, recovered, _) = SegmentLog::open_damaged(disk, identity, LogOptions::default())?;
-        LogSummary::from(recovered, format).map_err(RewriteError::Failed)
-    })
+    within(directory, || LogSummary::from(recovered, format).map_err(RewriteError::Failed))
 }
 
 /// Like [`replay`], but changes no file.
@@ -154,7 +133,7 @@ pub(crate) fn is_unreadable(directory: &Path) -> bool {
     )
 }
 
-fn read_only_disk(directory: &Path) -> Result<ReadOnlyDisk, LogError> {
+pub(crate) fn read_only_disk(directory: &Path) -> Result<ReadOnlyDisk, LogError> {
     match directory.exists() {
         true => Ok(ReadOnlyDisk::open(directory)?),
         false => Err(LogError::NotInitialised),
@@ -168,7 +147,7 @@ fn open_read_only(
     OfflineLog::open(read_only_disk(directory)?, identity, LogOptions::default())
 }
 
-fn open_disk(directory: &Path) -> Result<FileDisk, LogError> {
+pub(crate) fn open_disk(directory: &Path) -> Result<FileDisk, LogError> {
     Ok(FileDisk::open(directory, Durability::Fsync, Box::new(|| {}))?)
 }
 
@@ -177,7 +156,7 @@ fn open(directory: &Path, identity: Identity) -> Result<OfflineLog<FileDisk>, Re
 }
 
 /// Runs `work`, and names `directory` in its error.
-fn within<T>(
+pub(crate) fn within<T>(
     directory: &Path,
     work: impl FnOnce() -> Result<T, RewriteError>,
 ) -> Result<T, OfflineError> {

@@ -15,6 +15,8 @@
 //!   entries of the remaining survivors were never acknowledged.
 //! - Uncommitted entries of the most advanced survivor become committed. The outcome of such a
 //!   write was unknown to its client, and the write now succeeds.
+//! - A damaged survivor counts as missing, but its intact entries are
+//!   [salvaged](kvraft_storage::salvage) together with those of the other survivors.
 //! - The operator may name too few survivors, so every other log is [compared](Comparison) with the
 //!   chosen one.
 //!
@@ -41,6 +43,7 @@
 
 mod comparison;
 pub mod etcd;
+mod salvaged_log;
 mod standalone;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -60,6 +63,7 @@ use super::{launch, progress};
 use kvraft_config::{
     ClusterConfig, ClusterDirectory, ConfigError, LayoutError, LockedFile, ignore_not_found, in_use,
 };
+use kvraft_consensus::roster::Roster;
 use kvraft_consensus::{Configuration, FaultModel, SnapshotMetadata};
 use kvraft_hosts::revision_jump::RevisionJump;
 use kvraft_process::ProcessList;
@@ -68,6 +72,8 @@ use kvraft_text::unix_millis;
 use kvraft_types::{LogIndex, NodeId, Term};
 
 pub use comparison::{Comparison, NewerLog};
+use salvaged_log::SalvagedLog;
+pub use salvaged_log::UnusedEntries;
 pub use standalone::{
     HostChanges, HostRecovery, Neighbours, check_hosts, compare_with_cluster, neighbours, plan_host,
 };
@@ -114,7 +120,7 @@ pub struct Survivor {
     pub committed: Option<LogIndex>,
     /// First and last entry that this node has and the chosen survivor does not. They are lost.
     pub goes: Option<(LogIndex, LogIndex)>,
-    /// Reason why the log cannot be used.
+    /// Damage of the log, or the reason why it cannot be used.
     pub problem: Option<String>,
 }
 
@@ -127,7 +133,7 @@ pub struct RecoveryPlan {
     pub chosen: NodeId,
     /// Voters of the latest configuration that a survivor knows.
     pub voters_before: Vec<NodeId>,
-    /// Previous voters without a log that can be used.
+    /// Previous voters without an intact log.
     pub missing: Vec<NodeId>,
     pub voters_after: Vec<NodeId>,
     /// Nodes that are retired together with their ids. Their data is kept.
@@ -138,6 +144,15 @@ pub struct RecoveryPlan {
     pub index: LogIndex,
     /// True if acknowledged entries may be lost, as when the missing voters include a majority.
     pub acknowledged_may_be_lost: bool,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unused: Vec<UnusedEntries>,
+}
+
+impl RecoveryPlan {
+    /// Returns true if the `selected` nodes are a quorum of the previous voters.
+    pub fn is_quorum(&self, selected: impl Fn(&NodeId) -> bool) -> bool {
+        is_quorum(&of_voters(&self.voters_before), selected)
+    }
 }
 
 /// Planned recovery. It holds the cluster's lock, so that the cluster cannot be started meanwhile.
@@ -148,6 +163,7 @@ pub struct Recovery {
     config: ClusterConfig,
     state: StateFile,
     configuration: Configuration,
+    salvaged: SalvagedLog,
     jump: RevisionJump,
     _lock: LockedFile,
 }
@@ -168,19 +184,22 @@ pub fn plan(
         return refused(kvraft_protocol::unsupported(why));
     }
     let (lock, state) = lock_stopped(directory, &config, from)?;
-    let logs = comparison::examine_all(directory, &config, &state);
+    let mut logs = comparison::examine_all(directory, &config, &state);
+    let survivors = logs.iter_mut().filter(|log| from.contains(&log.node));
+    let salvaged = comparison::combine(config.id, survivors.collect())?;
     let named = logs.iter().filter(|log| from.contains(&log.node));
     let named: Vec<_> = named.map(|log| (log.node, log.summary.clone())).collect();
-    let model = config.fault_model();
     let is_outdated = is_outdated(directory, &state, from);
     let nodes = addresses(&state);
-    let (mut plan, configuration) = derive_plan(&named, &nodes, (keep, is_outdated), model)?;
-    let mut comparison = comparison::compare(&mut plan, &logs, model);
+    let (mut plan, configuration) = derive_plan(&named, &nodes, (keep, is_outdated))?;
+    plan.unused = salvaged.unused();
+    let mut comparison = comparison::compare(&mut plan, &logs);
     plan.acknowledged_may_be_lost |= is_outdated;
     comparison.has_quorum &= !is_outdated;
     let directory = directory.clone();
     let jump = RevisionJump::None;
-    let recovery = Recovery { plan, directory, config, state, configuration, jump, _lock: lock };
+    let recovery =
+        Recovery { plan, directory, config, state, configuration, salvaged, jump, _lock: lock };
     Ok((recovery, comparison))
 }
 
@@ -236,10 +255,9 @@ fn derive_plan(
     logs: &[(NodeId, Result<LogSummary, String>)],
     nodes: &BTreeMap<NodeId, String>,
     (keep, is_forced): (bool, bool),
-    model: FaultModel,
 ) -> Result<(RecoveryPlan, Configuration), RecoverError> {
     let readable = || logs.iter().filter_map(|(id, summary)| Some((*id, summary.as_ref().ok()?)));
-    let advanced = readable().max_by_key(|(_, summary)| (summary.last_term, summary.last_index));
+    let advanced = readable().max_by_key(|(_, summary)| (summary.end(), summary.damage.is_none()));
     let Some((chosen, best)) = advanced else {
         let problems = logs.iter().filter_map(|(_, summary)| summary.as_ref().err());
         let problems: Vec<&str> = problems.map(String::as_str).collect();
@@ -247,14 +265,17 @@ fn derive_plan(
     };
     let before = &best.configuration;
     if before.members().is_empty() || best.last_index == LogIndex(0) {
+        if let Some(damage) = &best.damage {
+            return refused(format!("the beginning of every survivor's log is lost: {damage}"));
+        }
         return refused(format!("node {chosen} has an empty log: it never heard from a leader"));
     }
-    let survive = |id: &NodeId| readable().any(|(it, _)| it == *id);
-    if has_quorum(before, model, survive) && !is_forced {
+    let survive = |id: &NodeId| readable().any(|(node, log)| node == *id && log.damage.is_none());
+    if is_quorum(before, survive) && !is_forced {
         return refused(QUORUM_SURVIVES);
     }
     let voters: BTreeSet<NodeId> = match keep {
-        true => readable().map(|(id, _)| id).collect(),
+        true => readable().map(|(id, _)| id).filter(survive).chain([chosen]).collect(),
         false => [chosen].into(),
     };
     let address = |id: &NodeId| Some((*id, nodes.get(id)?.clone()));
@@ -275,60 +296,32 @@ fn derive_plan(
         voters_after: voters.into_iter().collect(),
         term: newest.unwrap_or_default().next(),
         index: best.last_index.next(),
-        acknowledged_may_be_lost: may_hide_entries(before, model, survive),
+        acknowledged_may_be_lost: is_quorum(before, |id| !survive(id)),
+        unused: Vec::new(),
     };
     Ok((plan, configuration))
 }
 
-/// Returns the number of selected voters and of all voters, for each set of voters.
-fn count_voters(
-    configuration: &Configuration,
-    is_selected: impl Fn(&NodeId) -> bool,
-) -> impl Iterator<Item = (usize, usize)> {
-    let sets = [&configuration.voters, &configuration.outgoing].into_iter();
-    let sets = sets.filter(|set| !set.is_empty());
-    sets.map(move |set| (set.iter().filter(|id| is_selected(id)).count(), set.len()))
+/// Returns true if the `selected` nodes could commit an entry without the others.
+fn is_quorum(configuration: &Configuration, selected: impl Fn(&NodeId) -> bool) -> bool {
+    let roster = Roster::new(FaultModel::Crash, configuration, |_| None);
+    roster.is_quorum(|member| selected(&member.node))
 }
 
-fn has_quorum(
-    configuration: &Configuration,
-    model: FaultModel,
-    is_selected: impl Fn(&NodeId) -> bool,
-) -> bool {
-    count_voters(configuration, is_selected).all(|(here, all)| model.is_quorum(here, all))
-}
-
-/// True if the survivors may lack an acknowledged entry. Such an entry is on a quorum of each set
-/// of voters. It is certain to be found only if they share enough witnesses with every quorum.
-fn may_hide_entries(
-    configuration: &Configuration,
-    model: FaultModel,
-    survives: impl Fn(&NodeId) -> bool,
-) -> bool {
-    count_voters(configuration, survives)
-        .all(|(here, all)| here + model.quorum(all) < all + model.witnesses(all))
+fn of_voters(voters: &[NodeId]) -> Configuration {
+    Configuration { voters: voters.iter().copied().collect(), ..Configuration::default() }
 }
 
 fn survivor(node: NodeId, summary: &Result<LogSummary, String>, best: &LogSummary) -> Survivor {
-    match summary {
-        Ok(summary) => Survivor {
-            node,
-            term: Some(summary.hard_state.term),
-            last_index: Some(summary.last_index),
-            last_term: Some(summary.last_term),
-            committed: Some(summary.snapshot),
-            goes: first_divergent_index(summary, best).map(|first| (first, summary.last_index)),
-            problem: None,
-        },
-        Err(problem) => Survivor {
-            node,
-            term: None,
-            last_index: None,
-            last_term: None,
-            committed: None,
-            goes: None,
-            problem: Some(problem.clone()),
-        },
+    let log = summary.as_ref().ok();
+    Survivor {
+        node,
+        term: log.map(|log| log.hard_state.term),
+        last_index: log.map(|log| log.last_index),
+        last_term: log.map(|log| log.last_term),
+        committed: log.map(|log| log.snapshot),
+        goes: log.and_then(|log| Some((first_divergent_index(log, best)?, log.last_index))),
+        problem: summary.as_ref().map_or_else(|why| Some(why.clone()), |log| log.damage.clone()),
     }
 }
 
@@ -362,6 +355,7 @@ impl Recovery {
         retire(&self.directory, &mut self.state, &self.plan.retired)?;
         // This must follow the retirement: see the module's documentation.
         let identity = Identity { cluster: self.config.id, node: self.plan.chosen };
+        self.salvaged.write(identity)?;
         let RecoveryPlan { index, term, .. } = self.plan;
         let mark = SnapshotMetadata { index, term, configuration: self.configuration };
         offline_log::recover_in_place(&log, identity, hard_state_format(), mark, self.jump)?;

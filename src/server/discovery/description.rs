@@ -42,6 +42,7 @@ pub fn write(description: &Description, mut to: schema::Builder<'_>) {
             to.set_cluster(member.cluster.0);
             to.set_node(member.node.0);
             to.set_is_leader(member.is_leader);
+            to.set_is_damaged(member.is_damaged);
             to.set_last_member(member.last_member.0);
             let mut members = to.reborrow().init_members(member.members.len() as u32);
             (0..).zip(&member.members).for_each(|(at, id)| members.set(at, id.0));
@@ -65,6 +66,7 @@ pub fn read(from: schema::Reader<'_>) -> capnp::Result<Description> {
             cluster: ClusterId(it.get_cluster()),
             node: NodeId(it.get_node()),
             is_leader: it.get_is_leader(),
+            is_damaged: it.get_is_damaged(),
             members: read_list(it.get_members()?.iter(), |id| Ok(NodeId(id)))?,
             last_member: NodeId(it.get_last_member()),
             generation: Generation {

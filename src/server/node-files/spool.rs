@@ -33,7 +33,7 @@
 
 #![allow(unsafe_code, reason = "two threads share the mapped file")]
 
-use std::fs::{File, OpenOptions};
+use std::fs::OpenOptions;
 use std::io;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
@@ -41,8 +41,9 @@ use std::slice;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use kvraft_storage::file_disk::overwrite_in_place;
 use memmap2::{Advice, MmapOptions, MmapRaw};
-use rustix::fs::{FallocateFlags, IFlags, fallocate, fstatfs, ioctl_getflags, ioctl_setflags};
+use rustix::fs::{FallocateFlags, fallocate};
 
 const MAGIC: [u8; 8] = *b"kvraftsp";
 const VERSION: u64 = 1;
@@ -88,9 +89,6 @@ const PREFAULT_BYTES: (usize, usize) = (64 << 10, 2 << 20);
 
 /// Alignment that suits every page size up to this one.
 const PAGE: usize = 4096;
-
-/// File system type that `statfs` returns for Btrfs.
-const BTRFS: i64 = 0x9123_683e;
 
 /// Part of the recording.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -161,15 +159,6 @@ impl Spool {
         // Kernels before 5.14 reject this, and pages then become writable when they are written.
         let _ = self.map.advise_range(Advice::PopulateWrite, from, length);
     }
-}
-
-/// Makes Btrfs overwrite the file in place instead of writing each change to a new place. The file
-/// must be empty.
-fn overwrite_in_place(file: &File) -> io::Result<()> {
-    if fstatfs(file)?.f_type as i64 == BTRFS {
-        ioctl_setflags(file, ioctl_getflags(file)? | IFlags::NOCOW)?;
-    }
-    Ok(())
 }
 
 /// Copies parts into the file. Each file has one writer.

@@ -50,6 +50,9 @@ pub struct MemberState {
     /// Last entry of this member itself, and the last one that each follower has acknowledged to it
     /// as the leader. A term is zero if unknown.
     pub acknowledged: BTreeMap<NodeId, (Term, LogIndex)>,
+    /// True if the member does not vote until its log is repaired. Its last entry is then the last
+    /// one that a recovery would keep.
+    pub is_damaged: bool,
 }
 
 /// Disk with which a cluster was founded.

@@ -42,8 +42,11 @@ impl NodeState {
     pub fn describe(&self, stopped: MemberState) -> MemberState {
         let members = self.applied.members();
         let mut acknowledged = self.acknowledged.clone();
-        acknowledged.extend(self.last_entry().map(|last| (stopped.node, last)));
+        let is_damaged = self.status.repair.is_some();
+        let last = if is_damaged { Some(self.status.recoverable_end) } else { self.last_entry() };
+        acknowledged.extend(last.map(|last| (stopped.node, last)));
         MemberState {
+            is_damaged,
             is_leader: self.status.consensus.role == Role::Leader,
             last_member: members.last().copied().unwrap_or_default().max(self.status.last_member),
             members: members.into_iter().collect(),

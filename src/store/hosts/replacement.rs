@@ -18,6 +18,7 @@
 //!   operator may only have meant to repair one member.
 //! - A recovery replaces only a minority without a leader. If the cluster has a leader, the
 //!   recovery was needless, and the host joins that cluster again.
+//! - A host whose log is damaged is no part of a majority.
 //! - Of the hosts that answer, only one with the most advanced log is recovered.
 //! - A host that has objected counts while it is silent. Otherwise any later outage would start
 //!   the log. Other silent hosts get ten seconds.
@@ -32,6 +33,8 @@ use std::time::Duration;
 use super::generation::GenerationRecord;
 use super::{Answer, Description, HostState, MemberState, join, silent};
 use kvraft_config::HostPort;
+use kvraft_consensus::roster::{Absence, Roster};
+use kvraft_consensus::{Configuration, FaultModel};
 use kvraft_types::{ClusterId, LogIndex, NodeId, Term};
 
 /// Time for which a host waits for hosts that may be starting, or electing a leader.
@@ -129,7 +132,12 @@ pub fn check_quorum_is_lost(
     let mut fellows = holders(host, answers);
     fellows.retain(|(_, other)| other.cluster == cluster && voters.contains(&other.node));
     let votes = voters.contains(&node) && !fellows.iter().any(|(_, it)| it.has_removed(node));
-    match votes && !fellows.is_empty() && 2 * (fellows.len() + 1) > voters.len() {
+    fellows.retain(|(_, other)| !other.is_damaged);
+    let configuration = Configuration { voters: voters.clone(), ..Configuration::default() };
+    let is_present = |id| id == node || fellows.iter().any(|(_, other)| other.node == id);
+    let absence = |id| (!is_present(id)).then_some(Absence::Down);
+    let has_quorum = Roster::new(FaultModel::Crash, &configuration, absence).has_quorum();
+    match votes && !fellows.is_empty() && has_quorum {
         true => Err(Refusal::Needless(hosts_of(&fellows))),
         false => Ok(()),
     }
@@ -258,7 +266,7 @@ fn check_recovery(
         return Some((Step::Wait(why), hosts_of(&unrelated)));
     }
     let mut survivors = holders.to_vec();
-    survivors.retain(|(_, other)| is_replaced(other));
+    survivors.retain(|(_, other)| is_replaced(other) && !other.is_damaged);
     let listed = survivors.iter().map(|(at, _)| at.peers.len()).fold(asked, usize::min);
     let hosts = hosts_of(&survivors);
     (!hosts.is_empty() && 2 * hosts.len() > listed).then(|| {

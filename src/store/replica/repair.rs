@@ -65,7 +65,7 @@ use kvraft_known_bugs::RepairBug;
 use kvraft_protocol::{AdminResult, Response};
 use kvraft_storage::{Disk, LogError, LogEvent, SegmentLog};
 use kvraft_types::{Instant, LogIndex, NodeId, Term};
-use lost_end::LostEnd;
+use lost_end::{BEYOND_EVERY_LOG, LostEnd};
 use lost_snapshot::LostSnapshot;
 
 /// Interval between two rounds of requests to all members.
@@ -141,7 +141,7 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
 
     /// True if the replica needs nothing more from its peers.
     pub fn is_whole(&self) -> bool {
-        if self.lost_end.as_ref().is_some_and(|lost| !lost.is_covered) {
+        if self.lost_end.as_ref().is_some_and(|lost| !self.is_covered(lost)) {
             return false;
         }
         match self.gap_end() {
@@ -229,6 +229,7 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
 
     fn send_requests(&mut self, now: Instant) {
         self.next_request = now + REQUEST_INTERVAL;
+        self.lost_end.iter_mut().for_each(|lost| lost.asked.clear());
         let mut requests = self.requests();
         if let Some(lost) = self.lost.as_mut().filter(|lost| lost.gap_end().is_some()) {
             requests.push((lost.anchor.0, Some(lost.anchor.1)));
@@ -345,6 +346,9 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
     ) {
         if !self.peers().contains(&from) {
             return;
+        }
+        if index == BEYOND_EVERY_LOG {
+            return self.note_condition(from, &verdict);
         }
         if let RepairVerdict::Entry(entry) = &verdict
             && entry.index != index

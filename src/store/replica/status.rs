@@ -108,6 +108,8 @@ pub struct ReplicaStatus {
     /// Progress of the repair, if the log is damaged. The replica takes no part until the repair is
     /// complete.
     pub repair: Option<RepairStatus>,
+    /// Last entry that a recovery from the files of this replica alone would keep.
+    pub recoverable_end: (Term, LogIndex),
     pub pending_requests: usize,
     pub counters: Counters,
 }
@@ -158,6 +160,7 @@ impl ReplicaStatus {
             snapshot_being_installed: None,
             disagreed_at: None,
             repair: None,
+            recoverable_end: (Term(0), LogIndex(0)),
             pending_requests: 0,
             counters: Counters::default(),
         }

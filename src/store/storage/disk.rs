@@ -14,9 +14,10 @@
 //!
 //! 1. **One queue.** Operations are performed and completed in the order of submission. A sync
 //!    therefore covers every write submitted before it.
-//! 2. **Nothing is durable until it is synced.** A sync of a file makes its bytes and length
-//!    durable. [`Operation::SyncDirectory`] makes *names* durable (created, renamed, deleted). A
-//!    file whose bytes were synced but whose name was not may be missing after a crash.
+//! 2. **Nothing is durable until it is synced.** A sync of a file makes its bytes durable, and its
+//!    length as far as a write has reached: ZFS may forget space that was only allocated.
+//!    [`Operation::SyncDirectory`] makes *names* durable (created, renamed, deleted). A file whose
+//!    bytes were synced but whose name was not may be missing after a crash.
 //! 3. **An unsynced write may be torn**: any part of it may survive a crash.
 //! 4. **A failed sync is final** ([`DiskErrorKind::SyncFailed`]). The kernel reports the loss of
 //!    dirty pages once and then forgets them, so a later sync that succeeds proves nothing
@@ -47,7 +48,7 @@ pub enum Operation {
     Allocate { file: FileName, size: u64 },
     /// Writes `bytes` at `offset`. With `sync`, makes the whole file durable afterwards.
     Write { file: FileName, offset: u64, bytes: Bytes, sync: bool },
-    /// Makes the file's bytes and length durable (fdatasync).
+    /// Makes the file's bytes durable (fdatasync).
     Sync { file: FileName },
     /// Makes all earlier creations, renames and deletions durable.
     SyncDirectory,
@@ -151,6 +152,12 @@ impl fmt::Display for DiskError {
 impl std::error::Error for DiskError {}
 
 impl Operation {
+    /// Returns a write of the last, unused byte of `file`, so that a sync saves its `length`.
+    pub(crate) fn reach(file: &str, length: u64, sync: bool) -> Operation {
+        let bytes = Bytes::from_static(&[0]);
+        Operation::Write { file: file.to_owned(), offset: length - 1, bytes, sync }
+    }
+
     /// Describes the operation in words that the file's name can follow.
     pub fn action(&self) -> String {
         match self {

@@ -273,7 +273,7 @@ pub fn read_blocking(
 
 /// Decodes an entry's payload. Copies it, because a slice would keep the whole chunk in memory for
 /// as long as the entry exists.
-fn decode_payload(kind: EntryKind, payload: &[u8]) -> Result<Payload, String> {
+pub fn decode_payload(kind: EntryKind, payload: &[u8]) -> Result<Payload, String> {
     Ok(match kind {
         EntryKind::Noop => Payload::Noop,
         EntryKind::Command => Payload::Command(Bytes::copy_from_slice(payload)),

@@ -306,6 +306,7 @@ mod ledger;
 mod read_only;
 mod reclaimer;
 pub mod rescue;
+mod reservation;
 mod samples;
 mod verification;
 pub mod watch;
@@ -314,6 +315,7 @@ mod worker;
 pub use fault_injector::DiskFaultInjector;
 pub use read_only::ReadOnlyDisk;
 pub use reclaimer::open_shared;
+pub use reservation::overwrite_in_place;
 
 #[cfg(test)]
 mod tests;

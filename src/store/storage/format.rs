@@ -75,7 +75,7 @@
 //!
 //! The header contains cluster, node, sequence, first index and the end of the previous segment.
 //! Everything before that end was durable. An end of 2⁶⁴-1 means that *nothing* before this segment
-//! counts: the segment holds the whole log, healed from damage, and older segments are deleted.
+//! counts: the segment holds the whole log, healed from damage, and older segments are obsolete.
 //!
 //! The opening group repeats the hard state, the snapshot mark and every configuration after it. So
 //! a segment needs no older one, and deleting old segments (when snapshots allow it) never deletes

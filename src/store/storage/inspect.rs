@@ -149,26 +149,18 @@ fn walk<D: Disk>(
         entries: 0,
     };
     let mut reader = SegmentReader::new(disk, header.identity, header.sequence, file, length);
-    let mut offset = HEADER_LEN as u64;
-    loop {
-        let (records, next) = match reader.group(offset, length)? {
-            Ok(group) => {
-                segment.groups += 1;
-                (group.records, group.end)
-            }
-            Err(_) => match reader.scan_trailing(offset, length)?.proof {
-                Some((_, group)) => (reader.salvage(offset, group)?, group),
-                None => return Ok(segment),
-            },
-        };
-        for record in &records {
+    reader.walk(&mut |part| {
+        let Some(next) = part.next else { return };
+        segment.groups += u64::from(part.is_complete);
+        segment.end = next;
+        for record in &part.records {
             segment.entries += u64::from(matches!(record.kind, RecordKind::Entry(_)));
             let (kind, bytes) = (kind(record.kind), record.length);
             let (offset, term, index) = (record.offset, record.term, record.index);
             visit(&InspectedRecord { file, offset, kind, term, index, bytes }, next);
         }
-        (offset, segment.end) = (next, next);
-    }
+    })?;
+    Ok(segment)
 }
 
 fn kind(kind: RecordKind) -> &'static str {

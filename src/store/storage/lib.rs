@@ -19,7 +19,8 @@
 //!
 //! A damaged log is refused. If it is known which entries are damaged, the damage is localised
 //! instead (`damage`) and repaired with the help of peers (`repair`). Otherwise the log has
-//! [lost its end](lost_end). A damaged snapshot is replaced ([`snapshot_repair`]). If another
+//! [lost its end](lost_end). A damaged snapshot is replaced ([`snapshot_repair`]). What a repair
+//! gives up is [set aside](set_aside), and a [`salvage`] can still use it. If another
 //! program deletes or changes the files of a running log, the disk [notices](file_disk::watch) it,
 //! and the log is [written again](mod@rewrite).
 //!
@@ -29,6 +30,7 @@
 mod api;
 mod background;
 mod contents;
+mod creation;
 mod damage;
 pub mod disk;
 mod entry_reader;
@@ -48,9 +50,11 @@ mod repair;
 mod replay;
 pub mod required_end;
 pub mod rewrite;
+pub mod salvage;
 mod segment_discovery;
 mod segment_reader;
 mod segments;
+pub mod set_aside;
 mod snapshot_discovery;
 mod snapshot_file;
 pub mod snapshot_format;

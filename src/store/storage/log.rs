@@ -29,7 +29,8 @@ use bytes::Bytes;
 
 use super::api::{LogEvent, LogOptions, LogStatus, Recovered};
 use super::contents::LogContents;
-use super::disk::{Completion, Disk, WriteTimings};
+use super::creation;
+use super::disk::{Completion, Disk, FileName, WriteTimings};
 use super::entry_reader::{EntryReader, ReadRequest};
 use super::error::LogError;
 use super::format::Identity;
@@ -56,6 +57,12 @@ pub struct SegmentLog<D: Disk> {
     pub(super) is_damaged: bool,
     /// Entries that peers supplied for damaged ones.
     pub(super) repaired: BTreeMap<LogIndex, Entry>,
+    /// True if healing loses anything that the files still have.
+    pub(super) gives_up_data: bool,
+    /// Names of the files that earlier repairs have given up.
+    pub(super) set_aside: Vec<FileName>,
+    /// Last entry that a salvage of the files would keep, if that was looked for.
+    pub(super) salvaged_end: (Term, LogIndex),
     segment_deletions: u64,
     timings: Vec<WriteTimings>,
     failure: Option<LogError>,
@@ -71,13 +78,13 @@ impl<D: Disk> SegmentLog<D> {
         initial: &Configuration,
         commands: &[Bytes],
     ) -> Result<(), LogError> {
-        recovery::create(disk, identity, Some((initial, commands)))
+        creation::create(disk, identity, Some((initial, commands)))
     }
 
     /// Creates a log without entries for a node that joins a running cluster; the leader fills it.
     /// Otherwise like [`create`](Self::create).
     pub fn create_empty(disk: &mut D, identity: Identity) -> Result<(), LogError> {
-        recovery::create(disk, identity, None)
+        creation::create(disk, identity, None)
     }
 
     /// Recovers the log. Cuts and reports a torn tail, and refuses corruption. Everything in the
@@ -125,7 +132,15 @@ impl<D: Disk> SegmentLog<D> {
         options: LogOptions,
         found: RecoveredLog,
     ) -> (Self, Recovered) {
-        let RecoveredLog { metadata, segments, snapshots, current, torn_tail, is_damaged } = found;
+        let RecoveredLog {
+            metadata,
+            segments,
+            snapshots,
+            current,
+            torn_tail,
+            set_aside,
+            is_damaged,
+        } = found;
         let (log_start, term_runs) = metadata.terms();
         let recovered = Recovered {
             hard_state: metadata.hard_state.clone(),
@@ -146,6 +161,9 @@ impl<D: Disk> SegmentLog<D> {
             reader: EntryReader::default(),
             is_damaged,
             repaired: BTreeMap::new(),
+            gives_up_data: false,
+            set_aside,
+            salvaged_end: Default::default(),
             segment_deletions: 0,
             timings: Vec::new(),
             failure: None,

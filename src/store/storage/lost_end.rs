@@ -20,11 +20,12 @@ use super::format::{Identity, VOID_BEFORE, parse_segment_name};
 use super::log::SegmentLog;
 use super::metadata::LogMetadata;
 use super::recovery::{self, RecoveredLog, read_until_damage, segment_files};
-use super::required_end::{EndMarker, LogEnd};
+use super::required_end::newest_sequence;
 use super::segment_discovery::{FoundSegment, read_header};
 use super::segments::ActiveSegment;
 use super::snapshot_discovery::SnapshotDiscovery;
 use super::startup::list;
+use super::{salvage, set_aside};
 use kvraft_types::LogIndex;
 
 /// Log as a start finds it.
@@ -54,7 +55,10 @@ pub fn open<D: Disk>(
         }
         Err(error) => return Err(error),
     };
-    let (log, recovered) = SegmentLog::from_recovered(disk, identity, options, found);
+    let (mut log, recovered) = SegmentLog::from_recovered(disk, identity, options, found);
+    if set_aside::exists(&log) && !log.is_damaged {
+        salvage::note_end(&mut log);
+    }
     Ok(OpenedLog { is_damaged: log.is_damaged, log, recovered, lost_end })
 }
 
@@ -74,13 +78,9 @@ fn read_beginning(
 ) -> Result<Option<RecoveredLog>, LogError> {
     let files = list(disk)?;
     let mut segments = Vec::new();
-    // The healed log must come after every segment that exists or that a marker names.
-    let marker = EndMarker::read(disk, identity).map(|marker| marker.end);
-    let ends = LogEnd::required_by(&files).into_iter().chain(marker);
-    let mut newest = ends.map(|end| end.sequence).max().unwrap_or(0);
+    let newest = newest_sequence(disk, identity)?;
     for (file, length) in &files {
         let Some(Ok(name)) = parse_segment_name(file) else { continue };
-        newest = newest.max(name.0);
         let header = match read_header(disk, identity, name, file) {
             Err(LogError::Corrupt { .. }) => continue,
             header => header?,
@@ -104,6 +104,7 @@ fn read_beginning(
             snapshots: snapshots.snapshots,
             current: ActiveSegment { sequence: newest, ..ActiveSegment::default() },
             torn_tail: None,
+            set_aside: Vec::new(),
             is_damaged: true,
         }));
     }

@@ -275,11 +275,11 @@ impl MemoryDisk {
 }
 
 impl File {
+    /// Saves the writes, but like ZFS no length that they have not reached.
     fn sync(&mut self) {
         for (offset, bytes) in self.unsynced.drain(..) {
             self.durable.write(offset, &bytes);
         }
-        self.durable.length = self.durable.length.max(self.current.length);
     }
 
     /// Lets some sectors of some unsynced writes reach the disk.

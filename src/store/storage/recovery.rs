@@ -1,4 +1,4 @@
-//! Creation of a log, and its recovery after any stop.
+//! Recovery of a log after any stop.
 //!
 //! [`format`](super::format) describes what each crash leaves behind, and the rule that
 //! distinguishes a torn tail from corruption. This module applies that rule. It reads the segments
@@ -9,32 +9,28 @@
 
 use std::collections::BTreeMap;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 
 use super::api::{LogOptions, TornTail};
 use super::damage::{DamageReport, DamagedRegion};
-use super::disk::{Disk, Operation};
+use super::disk::Disk;
 use super::error::LogError;
-use super::format::{
-    EntryKind, GroupEncoder, HEADER_LEN, Identity, MARK_LEN, Mark, NEXT_FILE, RESERVE, RecordKind,
-    Salt, SegmentHeader, parse_segment_name, segment_name,
-};
+use super::format::{EntryKind, HEADER_LEN, Identity, MARK_LEN, Mark, RecordKind};
 use super::metadata::LogMetadata;
-use super::records::encode_opening_records;
 use super::replay::RecordSource;
-use super::required_end::{END_FILE, EndMarker, LogEnd, lost_end_evidence};
+use super::required_end::{EndMarker, LogEnd, lost_end_evidence};
 use super::segment_discovery::{FoundSegment, SegmentDiscovery, read_headers};
 use super::segment_reader::{Group, GroupError, Record, SegmentReader};
 use super::segments::{ActiveSegment, SegmentFile};
+use super::set_aside::{self, PENDING_FILE};
 use super::snapshot_discovery::{SnapshotDiscovery, newest_beyond};
 use super::snapshot_file::SnapshotFile;
 use super::startup::{delete_durably, delete_temporary, grow, list, sync_recovered};
 use super::torn_tail::{SegmentEnd, truncate_torn_tail_and_sync};
 use super::whole_segment::GROUP_BYTES;
-use kvraft_codec as codec;
-use kvraft_consensus::{Configuration, SnapshotMetadata};
+use kvraft_consensus::SnapshotMetadata;
 use kvraft_known_bugs::{Bug, RepairBug};
-use kvraft_types::{LogIndex, Term};
+use kvraft_types::LogIndex;
 
 /// Recovered log.
 pub struct RecoveredLog {
@@ -43,54 +39,10 @@ pub struct RecoveredLog {
     pub snapshots: BTreeMap<LogIndex, SnapshotFile>,
     pub current: ActiveSegment,
     pub torn_tail: Option<TornTail>,
+    pub set_aside: Vec<String>,
     /// True if anything was damaged, even if no entry was. In that case nothing was changed, and
     /// even a torn tail is still there.
     pub is_damaged: bool,
-}
-
-/// Creates a log; see [`SegmentLog::create`](super::SegmentLog::create). Without `initial`, the log
-/// has no entry.
-pub fn create<D: Disk>(
-    disk: &mut D,
-    identity: Identity,
-    initial: Option<(&Configuration, &[Bytes])>,
-) -> Result<(), LogError> {
-    let files = list(disk)?;
-    if let Some((file, _)) = files.iter().find(|(name, _)| parse_segment_name(name).is_some()) {
-        return Err(LogError::Exists { file: file.clone() });
-    }
-    delete_temporary(disk, &files)?;
-    // The marker of a deleted log would make the new one look too short.
-    if files.iter().any(|(name, _)| name == END_FILE) {
-        disk.execute(Operation::Delete { file: END_FILE.to_owned() })?;
-    }
-
-    let (sequence, first_index) = (1, LogIndex(1));
-    let header = SegmentHeader { identity, sequence, first_index, previous_end: 0 };
-    let empty = LogMetadata::empty(first_index, 1);
-    let mut buffer = BytesMut::from(&header.encode()[..]);
-    let mut group =
-        GroupEncoder::begin(&mut buffer, Salt::new(identity, sequence), 0, empty.summary());
-    encode_opening_records(&mut group, &empty);
-    if let Some((configuration, commands)) = initial {
-        // Part of the opening group, which is durable before the file has its name. So a log
-        // without its first entries never exists.
-        let kind = RecordKind::Entry(EntryKind::Configuration);
-        group.record(kind, Term(1), first_index, &codec::encode_configuration(configuration));
-        for (index, command) in (first_index.next().0..).zip(commands) {
-            group.record(RecordKind::Entry(EntryKind::Command), Term(1), LogIndex(index), command);
-        }
-    }
-    group.finish();
-
-    let next = NEXT_FILE.to_owned();
-    let name = segment_name(sequence, first_index);
-    disk.execute(Operation::Create { file: next.clone(), size: buffer.len() as u64 })?;
-    let bytes = buffer.freeze();
-    disk.execute(Operation::Write { file: next.clone(), offset: 0, bytes, sync: true })?;
-    disk.execute(Operation::Rename { from: next, to: name })?;
-    disk.execute(Operation::SyncDirectory)?;
-    Ok(())
 }
 
 /// Recovers the log; see [`SegmentLog::open`](super::SegmentLog::open). With `tolerate`, damage is
@@ -153,7 +105,7 @@ pub fn open<D: Disk>(
     if let Err(gap) = check_beginning(&metadata, oldest) {
         return Err(lost_mark.unwrap_or(gap));
     }
-    let discovery = SnapshotDiscovery::scan(disk, identity, &files, &metadata.snapshot)?;
+    let mut discovery = SnapshotDiscovery::scan(disk, identity, &files, &metadata.snapshot)?;
     match (discovery.unusable(), lost_mark) {
         (_, Some(lost_mark)) if discovery.is_missing => return Err(lost_mark),
         (Some(unusable), _) if !tolerate => return Err(unusable.into()),
@@ -166,9 +118,16 @@ pub fn open<D: Disk>(
         delete_temporary(disk, &files)?;
         torn_tail = truncate_torn_tail_and_sync(disk, last, &end, &metadata)?;
         // Only after the data that replaces these files is durable under its name.
-        delete_durably(disk, discovery.orphans.into_iter().chain(obsolete).collect())?;
+        let mut replaced = [discovery.orphans, obsolete].concat();
+        if files.iter().any(|(name, _)| name == PENDING_FILE) {
+            let older = discovery.snapshots.extract_if(..metadata.snapshot.index, |_, _| true);
+            replaced.extend(older.map(|(_, snapshot)| snapshot.name()));
+            set_aside::finish(disk, replaced, oldest.header.sequence)?;
+        } else {
+            delete_durably(disk, replaced)?;
+        }
         delete_durably(disk, required.into_iter().map(LogEnd::marker_name).collect())?;
-        capacity = grow(disk, last, options.segment_bytes.max(end.offset + RESERVE))?;
+        capacity = grow(disk, last, end.offset, options.segment_bytes)?;
     }
     let current = ActiveSegment {
         sequence: last.header.sequence,
@@ -180,7 +139,8 @@ pub fn open<D: Disk>(
     };
     let segments = segment_files(&segments, capacity);
     let (snapshots, is_damaged) = (discovery.snapshots, damage.found);
-    Ok(RecoveredLog { metadata, segments, snapshots, current, torn_tail, is_damaged })
+    let set_aside = set_aside::find(disk)?;
+    Ok(RecoveredLog { metadata, segments, snapshots, current, torn_tail, set_aside, is_damaged })
 }
 
 /// Returns the state after the groups of `segments` that come before the first damage.

@@ -19,7 +19,8 @@
 //! healed log is written to one new segment and synced. When this file gets its *name*, it replaces
 //! all other segments at once, because its header states that nothing before it counts. Until then,
 //! the damaged log is unchanged, and an interruption loses the repairs made so far. Afterwards, the
-//! older segments are obsolete. They are deleted last, or by the next start.
+//! older segments are obsolete. The next start deletes them, or [sets them aside](crate::set_aside)
+//! if the repair has given anything up.
 //!
 //! Repaired entries are kept in memory until then: about as much data as was damaged. Writing the
 //! healed log blocks, and the node does not take part in the cluster meanwhile.
@@ -27,14 +28,15 @@
 use std::ops::RangeInclusive;
 
 use super::api::{DamagedEntry, Recovered};
-use super::disk::{Disk, Operation};
+use super::disk::Disk;
 use super::entry_reader::{ReadRequest, read_blocking};
 use super::error::LogError;
 use super::log::SegmentLog;
 use super::metadata::LogMetadata;
-use super::snapshot_repair;
 use super::whole_segment::{GROUP_BYTES, WholeSegment};
+use super::{set_aside, snapshot_repair};
 use kvraft_consensus::{Entry, SnapshotMetadata};
+use kvraft_known_bugs::RepairBug;
 use kvraft_types::{LogIndex, Term};
 
 impl<D: Disk> SegmentLog<D> {
@@ -82,6 +84,7 @@ impl<D: Disk> SegmentLog<D> {
         self.writer.contents.metadata.truncate(index)?;
         self.writer.contents.tail.last_index = self.metadata().last_index;
         self.repaired.split_off(&index);
+        self.gives_up_data = true;
         Ok(())
     }
 
@@ -122,6 +125,7 @@ impl<D: Disk> SegmentLog<D> {
             self.writer.contents.metadata.discard(mark.clone())?;
         }
         self.repaired.retain(|index, _| has_it && *index > at);
+        self.gives_up_data = true;
         self.writer.contents.tail.last_index = self.metadata().last_index;
         Ok(())
     }
@@ -157,14 +161,14 @@ impl<D: Disk> SegmentLog<D> {
         if let Some(unusable) = snapshot_repair::damage(&self, self.metadata().snapshot.index) {
             return Err(unusable.clone().into());
         }
-        let old: Vec<String> =
-            self.writer.contents.segments.values().map(|segment| segment.name.clone()).collect();
-        self.write_healed()?;
-        for file in old {
-            self.io.disk.execute(Operation::Delete { file })?;
+        if self.gives_up_data && !self.writer.options.bugs.is(RepairBug::RepairDeletesLastCopy) {
+            set_aside::announce(&mut self.io.disk)?;
         }
-        self.io.disk.execute(Operation::SyncDirectory)?;
-        SegmentLog::open(self.io.disk, self.writer.contents.identity, self.writer.options)
+        self.write_healed()?;
+        let (mut log, recovered) =
+            SegmentLog::open(self.io.disk, self.writer.contents.identity, self.writer.options)?;
+        log.salvaged_end = self.salvaged_end;
+        Ok((log, recovered))
     }
 
     /// Makes the healed log durable under its name. Entries covered by the snapshot are left out.

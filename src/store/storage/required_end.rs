@@ -25,10 +25,13 @@
 use bytes::{BufMut, Bytes};
 
 use super::disk::{Disk, FileName, Operation};
+use super::error::LogError;
 use super::format::{
-    Identity, RECORD_HEADER_LEN, SegmentHeader, VOID_BEFORE, two_numbers, u32_at, u64_at,
+    Identity, RECORD_HEADER_LEN, SegmentHeader, VOID_BEFORE, parse_segment_name, two_numbers,
+    u32_at, u64_at,
 };
 use super::segment_discovery::FoundSegment;
+use super::startup::list;
 use super::torn_tail::SegmentEnd;
 
 /// Name of the file with the [`EndMarker`].
@@ -90,6 +93,16 @@ impl EndMarker {
     }
 }
 
+/// Returns the highest sequence of a segment that exists or that a marker names. A healed log must
+/// come after it.
+pub(crate) fn newest_sequence(disk: &mut impl Disk, identity: Identity) -> Result<u64, LogError> {
+    let files = list(disk)?;
+    let marker = EndMarker::read(disk, identity).map(|marker| marker.end);
+    let marked = LogEnd::required_by(&files).into_iter().chain(marker).map(|end| end.sequence);
+    let named = files.iter().filter_map(|(name, _)| Some(parse_segment_name(name)?.ok()?.0));
+    Ok(marked.chain(named).max().unwrap_or(0))
+}
+
 fn checksum(identity: Identity, fields: &[u8]) -> u32 {
     let owner = [identity.cluster.0, identity.node.0].map(u64::to_le_bytes);
     crc32c::crc32c_append(crc32c::crc32c(owner.as_flattened()), fields)
@@ -104,7 +117,8 @@ pub(crate) fn lost_end_evidence(
     was_longer: bool,
 ) -> Option<String> {
     let SegmentHeader { sequence, previous_end, .. } = last.header;
-    // The writer always leaves room for a seal, so no crash leaves data at the end of the file.
+    // The writer leaves room for a seal, and makes the file's length durable before it uses that
+    // room. So no crash leaves data at the end of the file.
     // Only a new or a healed log may lack that room, until its first start extends it.
     let is_written_whole = sequence == 1 || previous_end == VOID_BEFORE;
     let may_be_unextended = is_written_whole && !was_longer && end.reach == end.offset;

@@ -2,13 +2,15 @@
 
 use bytes::Bytes;
 
+use kvraft_consensus::Entry;
 use kvraft_types::{LogIndex, Term};
 
 use super::disk::{Disk, Operation, Outcome};
+use super::entry_reader::decode_payload;
 use super::error::LogError;
 use super::format::{
-    EntryKind, Identity, MARK_LEN, Mark, RECORD_HEADER_LEN, RecordHeader, RecordKind, Salt,
-    decode_mark,
+    EntryKind, HEADER_LEN, Identity, MARK_LEN, Mark, RECORD_HEADER_LEN, RecordHeader, RecordKind,
+    Salt, Summary, decode_mark,
 };
 
 /// Number of bytes read at a time.
@@ -36,6 +38,17 @@ pub struct Group {
     pub records: Vec<Record>,
     /// Offset at which the group ends.
     pub end: u64,
+}
+
+/// Valid records of a group, or of a damaged region.
+pub struct ReadablePart {
+    pub start: u64,
+    /// Summary in the mark at `start`, if that is valid.
+    pub summary: Option<Summary>,
+    pub records: Vec<Record>,
+    /// Offset of the next group. `None` if the part is damaged, and no group follows.
+    pub next: Option<u64>,
+    pub is_complete: bool,
 }
 
 /// Reason why a group is not complete.
@@ -145,11 +158,12 @@ impl<'a, D: Disk> SegmentReader<'a, D> {
         Ok(mark.ok_or("a group's mark is invalid"))
     }
 
-    /// Returns all valid records between `from` and `to` except marks, and skips everything else.
+    /// Returns all valid records that begin between `from` and `to` except marks, and skips
+    /// everything else.
     pub fn salvage(&mut self, from: u64, to: u64) -> Result<Vec<Record>, LogError> {
         let (mut records, mut at) = (Vec::new(), from);
         while at < to {
-            match self.record(at, to)? {
+            match self.record(at, self.length)? {
                 Ok((header, payload)) => {
                     if header.kind != RecordKind::DurableMark {
                         records.push(record_of(&header, at, &payload));
@@ -191,6 +205,37 @@ impl<'a, D: Disk> SegmentReader<'a, D> {
             at += header.record_len();
         }
         Ok(Ok(Group { mark, records, end }))
+    }
+
+    /// Visits all valid records of the segment, and continues behind damage.
+    pub fn walk(&mut self, visit: &mut dyn FnMut(ReadablePart)) -> Result<(), LogError> {
+        let mut next = Some(HEADER_LEN as u64);
+        while let Some(start) = next {
+            let summary = self.mark(start, self.length)?.ok().map(|mark| mark.summary);
+            let group = self.group(start, self.length)?;
+            let is_complete = group.is_ok();
+            let records = if let Ok(group) = group {
+                next = Some(group.end);
+                group.records
+            } else {
+                let trailing = self.scan_trailing(start, self.length)?;
+                next = trailing.proof.map(|(_, group)| group);
+                self.salvage(start, next.or(trailing.last_data).unwrap_or(start))?
+            };
+            visit(ReadablePart { start, summary, records, next, is_complete });
+        }
+        Ok(())
+    }
+
+    /// Reads the entry whose record begins at `offset`.
+    pub fn entry(&mut self, offset: u64) -> Result<Entry, LogError> {
+        let record = self.record(offset, self.length)?.map_err(str::to_owned);
+        let entry = record.and_then(|(RecordHeader { kind, term, index, .. }, payload)| {
+            let RecordKind::Entry(kind) = kind else { return Err("it is no entry".to_owned()) };
+            Ok(Entry { term, index, payload: decode_payload(kind, &payload)? })
+        });
+        let file = self.file.to_owned();
+        entry.map_err(|what| LogError::Corrupt { file, offset, index: LogIndex(0), what })
     }
 
     /// Searches the data between `start`, where the readable groups end, and `limit` for a record

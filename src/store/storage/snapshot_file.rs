@@ -7,9 +7,11 @@
 use std::fmt;
 use std::ops::Range;
 
+use super::disk::{Disk, Operation};
 use super::error::LogError;
-use super::snapshot_format::{SnapshotDamage, snapshot_name};
-use kvraft_types::{LogIndex, Term};
+use super::snapshot_format::{Item, MAX_PART, SnapshotDamage, SnapshotDecoder, snapshot_name};
+use kvraft_consensus::SnapshotMetadata;
+use kvraft_types::{ClusterId, LogIndex, Term};
 
 /// Number of bytes that one checksum covers. A snapshot of 1 GiB needs 256 KiB of checksums.
 const BLOCK: u64 = 16 << 10;
@@ -105,6 +107,31 @@ impl SnapshotFile {
         let found = bytes.chunks(BLOCK as usize).map(crc32c::crc32c);
         let wrong = expected.zip(found).position(|(expected, found)| *expected != found)?;
         damage(blocks.start + wrong as u64 * BLOCK, "a block's checksum is wrong")
+    }
+}
+
+/// Reads a whole snapshot, and returns its mark. Returns `None` at the first flaw.
+pub fn read_intact(
+    disk: &mut impl Disk,
+    cluster: ClusterId,
+    file: &str,
+) -> Option<SnapshotMetadata> {
+    let mut decoder = SnapshotDecoder::new(cluster);
+    let mut mark = None;
+    let mut offset = 0;
+    loop {
+        let read = Operation::Read { file: file.to_owned(), offset, length: MAX_PART };
+        let chunk = disk.execute(read).ok()?.into_bytes();
+        if chunk.is_empty() {
+            return decoder.finish().ok().and(mark);
+        }
+        offset += chunk.len() as u64;
+        decoder.push(&chunk);
+        while let Some(item) = decoder.item().ok()? {
+            if let Item::Mark(found) = item {
+                mark = Some(found);
+            }
+        }
     }
 }
 

@@ -62,6 +62,7 @@ pub fn rewind(
 ) {
     log.repaired.extend(entries.into_iter().map(|entry| (entry.index, entry)));
     log.writer.contents.metadata.snapshot = base;
+    log.gives_up_data = true;
 }
 
 /// Replaces the snapshot and all entries with the `founding` entry. The hard state stays.

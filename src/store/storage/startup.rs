@@ -5,7 +5,7 @@
 
 use super::disk::{Disk, DiskErrorKind, Operation, Outcome};
 use super::error::LogError;
-use super::format::{HEALED_FILE, NEXT_FILE};
+use super::format::{HEALED_FILE, NEXT_FILE, RESERVE};
 use super::segment_discovery::FoundSegment;
 use super::snapshot_format::{RECEIVING_FILE, TAKING_FILE};
 
@@ -24,19 +24,25 @@ pub fn sync_recovered<D: Disk>(disk: &mut D, last: &FoundSegment) -> Result<(), 
     Ok(())
 }
 
-/// Extends the last segment to its full size if the disk has the space. Returns its length.
-pub fn grow<D: Disk>(disk: &mut D, last: &FoundSegment, size: u64) -> Result<u64, LogError> {
-    if last.length >= size {
-        return Ok(last.length);
-    }
-    match disk.execute(Operation::Allocate { file: last.file.clone(), size }) {
-        Ok(_) => {
-            disk.execute(Operation::Sync { file: last.file.clone() })?;
-            Ok(size)
-        }
-        Err(error) if error.kind == DiskErrorKind::NoSpace => Ok(last.length),
-        Err(error) => Err(error.into()),
-    }
+/// Extends the last segment, whose groups `end` there, to its `usual` size if the disk has the
+/// space. Returns the length that it is certain to have after a crash.
+pub fn grow<D: Disk>(
+    disk: &mut D,
+    last: &FoundSegment,
+    end: u64,
+    usual: u64,
+) -> Result<u64, LogError> {
+    let mut has_space = |operation| match disk.execute(operation) {
+        Err(error) if error.kind == DiskErrorKind::NoSpace => Ok(false),
+        result => result.map(|_| true),
+    };
+    let size = usual.max(end + RESERVE).max(last.length);
+    let is_extended = has_space(Operation::Allocate { file: last.file.clone(), size })?;
+    let length = if is_extended { size } else { last.length };
+    // A file that was long enough needs this too, because the process that extended it may have
+    // died before it did this.
+    let is_durable = length > end && has_space(Operation::reach(&last.file, length, true))?;
+    Ok(if is_durable { length } else { end })
 }
 
 /// Returns the names and lengths of all files.

@@ -285,7 +285,9 @@ impl LogWriter {
             _ => return,
         };
         let purpose = Purpose::Allocation { size: wanted };
-        self.allocation = Some(IoChain::start(&mut io.disk, vec![operation], purpose));
+        // The sync of the opening group makes the length durable.
+        let operations = vec![operation, Operation::reach(NEXT_FILE, wanted, false)];
+        self.allocation = Some(IoChain::start(&mut io.disk, operations, purpose));
     }
 
     fn purpose(&self) -> Option<&Purpose> {

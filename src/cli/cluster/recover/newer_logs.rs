@@ -33,20 +33,17 @@ fn alternative(global: &Global, command: &Recover, proposal: &Proposal) -> Optio
         let start = is_local.then(|| global.command("cluster up"));
         return Some(Advice::new("a majority has its data, so start the cluster instead", start));
     }
-    let Some(best) = comparison.newer.iter().rfind(|log| !log.is_damaged) else {
-        return Some(Advice::run("to repair a damaged log, see", Command::runbook("corruption")));
-    };
-    let NewerLog { node, directory, .. } = best;
-    match (comparison.intact.contains(node), is_local) {
+    let NewerLog { node, directory, is_damaged } = comparison.newer.last()?;
+    match (comparison.usable.contains(node), is_local) {
         (true, true) => Some(Advice::run(
-            "use every intact log",
-            global.command("cluster recover").list("--from", &comparison.intact),
+            "use every log",
+            global.command("cluster recover").list("--from", &comparison.usable),
         )),
         (true, false) => Some(Advice::run(
             "use the best log",
             Command::kvctl("cluster recover --data").path(directory),
         )),
-        (false, _) if !proposal.can_back_up_logs => None,
+        (false, _) if *is_damaged || !proposal.can_back_up_logs => None,
         (false, _) => Some(Advice::run(
             format!("node {node} was removed, but you can restore a backup of its log"),
             Command::kvctl("snapshot save removed.snap --data").path(directory),

@@ -28,8 +28,8 @@ pub fn node_ahead_of(
 ) -> Option<NodeId> {
     let end = |node: NodeId| {
         let log = directory.node(node).log_directory();
-        let summary = offline_log::view(&log, Identity { node, ..first }, hard_state_format());
-        summary.ok().map(|summary| (summary.last_term, summary.last_index))
+        let summary = offline_log::inspect(&log, Identity { node, ..first }, hard_state_format());
+        summary.ok().map(|summary| summary.end())
     };
     let others = nodes.iter().copied().filter(|node| *node != first.node);
     let (best, node) = others.filter_map(|node| Some((end(node)?, node))).max()?;

@@ -13,25 +13,26 @@
 //! - Its further entries cannot have been acknowledged, because too many voters lack them.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use super::{RecoveryPlan, has_quorum, may_hide_entries, survivor};
+use super::salvaged_log::SalvagedLog;
+use super::{RecoverError, RecoveryPlan, is_quorum, survivor};
 use crate::core_choice::hard_state_format;
 use crate::offline_log::{self, LogSummary, OfflineError};
 use crate::state::StateFile;
 use kvraft_config::{ClusterConfig, ClusterDirectory};
-use kvraft_consensus::{Configuration, FaultModel};
+use kvraft_consensus::Configuration;
 use kvraft_storage::{Identity, LogError};
-use kvraft_types::{LeaseId, LogIndex, NodeId, Revision, Term};
+use kvraft_types::{ClusterId, LeaseId, LogIndex, NodeId, Revision, Term};
 
 /// Findings about the logs that a recovery gives up.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Comparison {
     /// Logs that may have acknowledged writes which the recovery loses, the most advanced last.
     pub newer: Vec<NewerLog>,
-    /// Members whose logs can be used.
-    pub intact: Vec<NodeId>,
-    /// True if those members are a quorum, so that the cluster needs no recovery.
+    /// Members whose logs can be used, at least in part.
+    pub usable: Vec<NodeId>,
+    /// True if the members with intact logs are a quorum, so that the cluster needs no recovery.
     pub has_quorum: bool,
 }
 
@@ -80,20 +81,18 @@ pub(super) struct ExaminedLog {
     has_files: bool,
     /// Contents, or the reason why the log cannot be used.
     pub summary: Result<LogSummary, String>,
-    /// Contents of a log that cannot be used, as far as they are known.
-    damaged: Option<LogSummary>,
+    /// Most advanced entry that is intact, even if one before it is lost.
+    reach: (Term, LogIndex),
     /// State after the last entry, if that can be computed.
     data: Option<DataDigest>,
 }
 
 impl ExaminedLog {
-    fn read(directory: &ClusterDirectory, identity: Identity, is_retired: bool) -> ExaminedLog {
-        let node_directory = directory.node(identity.node);
-        let log = node_directory.log_directory();
+    pub fn read(log: &Path, identity: Identity, is_retired: bool) -> ExaminedLog {
         let mut data = None;
-        let summary = offline_log::view(&log, identity, hard_state_format()).and_then(|summary| {
+        let found = offline_log::inspect(log, identity, hard_state_format()).and_then(|summary| {
             let has_all_entries = summary.term_at(LogIndex(1)).is_some();
-            match offline_log::view_state(&log, identity) {
+            match offline_log::view_state(log, identity) {
                 Ok(machine) => data = Some(DataDigest::of(machine)),
                 // A node replaces a damaged snapshot by replaying its log.
                 Err(error) if is_snapshot_damage(&error) && !has_all_entries => return Err(error),
@@ -101,26 +100,60 @@ impl ExaminedLog {
             }
             Ok(summary)
         });
-        let view_damaged = || offline_log::view_damaged(&log, identity, hard_state_format()).ok();
-        ExaminedLog {
-            node: identity.node,
-            directory: node_directory.path().to_owned(),
-            is_retired,
-            has_files: log.read_dir().is_ok_and(|mut files| files.next().is_some()),
-            damaged: summary.is_err().then(view_damaged).flatten(),
-            summary: summary.map_err(|error| error.to_string()),
-            data,
-        }
+        let mut reach = found.as_ref().map(LogSummary::end).unwrap_or_default();
+        let summary = found.or_else(|error| {
+            let mut salvaged = SalvagedLog::default();
+            if error.is_damage() && salvaged.add(log.to_owned(), identity).is_ok() {
+                reach = salvaged.salvage.reach();
+            }
+            match reach == Default::default() {
+                true => Err(error.to_string()),
+                false => Ok(LogSummary { damage: Some(error.to_string()), ..salvaged.summary()? }),
+            }
+        });
+        let has_files = log.read_dir().is_ok_and(|mut files| files.next().is_some());
+        let (node, directory) = (identity.node, log.to_owned());
+        ExaminedLog { node, directory, is_retired, has_files, summary, reach, data }
     }
 
     fn contents(&self) -> Option<&LogSummary> {
-        self.summary.as_ref().ok().or(self.damaged.as_ref())
+        self.summary.as_ref().ok()
     }
 
-    /// Returns the term and the index of the last entry.
-    fn end(&self) -> Option<(Term, LogIndex)> {
-        self.contents().map(|summary| (summary.last_term, summary.last_index))
+    fn is_intact(&self) -> bool {
+        self.contents().is_some_and(|summary| summary.damage.is_none())
     }
+}
+
+/// Lets the best of the `survivors` continue with the entries of all, if some are damaged.
+pub(super) fn combine(
+    cluster: ClusterId,
+    mut survivors: Vec<&mut ExaminedLog>,
+) -> Result<SalvagedLog, RecoverError> {
+    let mut salvaged = SalvagedLog::default();
+    survivors.retain(|log| log.summary.is_ok());
+    if survivors.iter().all(|log| log.is_intact()) {
+        return Ok(salvaged);
+    }
+    for log in &mut survivors {
+        salvaged.add(log.directory.clone(), Identity { cluster, node: log.node })?;
+        // What no survivor completes is reported as unused, and is no reason to refuse.
+        log.reach = log.contents().map(LogSummary::end).unwrap_or_default();
+    }
+    let best = survivors.into_iter().max_by_key(|log| (log.reach, log.is_intact()));
+    if let Some(ExaminedLog { summary: Ok(own), reach, data, .. }) = best
+        && (own.damage.is_some() || *reach < salvaged.salvage.end())
+    {
+        let combined = salvaged.summary().map_err(RecoverError::Refused)?;
+        *own = LogSummary {
+            hard_state: own.hard_state.clone(),
+            damage: own.damage.take(),
+            ..combined
+        };
+        (*reach, *data) = (own.end(), None);
+        salvaged.is_needed = true;
+    }
+    Ok(salvaged)
 }
 
 fn is_snapshot_damage(error: &OfflineError) -> bool {
@@ -148,17 +181,17 @@ pub(super) fn examine_all(
 ) -> Vec<ExaminedLog> {
     let examine = |(node, record): (&NodeId, &crate::state::NodeRecord)| {
         let identity = Identity { cluster: config.id, node: *node };
-        ExaminedLog::read(directory, identity, record.retired.is_some())
+        ExaminedLog::read(
+            &directory.node(*node).log_directory(),
+            identity,
+            record.retired.is_some(),
+        )
     };
     state.nodes.iter().map(examine).collect()
 }
 
 /// Compares the log that `plan` has chosen with all `logs`, and adds the findings to the plan.
-pub(super) fn compare(
-    plan: &mut RecoveryPlan,
-    logs: &[ExaminedLog],
-    model: FaultModel,
-) -> Comparison {
+pub(super) fn compare(plan: &mut RecoveryPlan, logs: &[ExaminedLog]) -> Comparison {
     let chosen = logs.iter().find(|log| log.node == plan.chosen);
     let Some((chosen, best)) = chosen.and_then(|log| Some((log, log.contents()?))) else {
         return Comparison::default();
@@ -167,8 +200,9 @@ pub(super) fn compare(
     let members = best.configuration.members();
     let mut logs: Vec<_> = logs.iter().collect();
     logs.retain(|log| !log.is_retired || members.contains(&log.node));
-    logs.sort_by_key(|log| log.end());
-    let ahead: Vec<_> = logs.iter().copied().filter(|log| log.end() > chosen.end()).collect();
+    logs.sort_by_key(|log| log.reach);
+    let is_ahead = |log: &ExaminedLog| log.node != chosen.node && log.reach > best.end();
+    let ahead: Vec<_> = logs.iter().copied().filter(|log| is_ahead(log)).collect();
     let is_same = |it: &Configuration| {
         it.voters == best.configuration.voters && it.outgoing == best.configuration.outgoing
     };
@@ -176,33 +210,34 @@ pub(super) fn compare(
         ahead.iter().filter_map(|log| log.contents()).all(|it| is_same(&it.configuration));
     let may_be_ahead = |node: &NodeId| {
         let log = logs.iter().find(|log| log.node == *node);
-        log.is_none_or(|log| log.summary.is_err() || log.end() > chosen.end())
+        log.is_none_or(|log| !log.is_intact() || is_ahead(log))
     };
-    let may_have_committed =
-        !has_same_voters || has_quorum(&best.configuration, model, may_be_ahead);
+    let may_have_committed = !has_same_voters || is_quorum(&best.configuration, may_be_ahead);
     let has_other_data = |log: &&&ExaminedLog| log.data.is_none() || log.data != chosen.data;
     let newer = ahead.iter().filter(|_| may_have_committed).filter(has_other_data);
     let newer = newer.map(|log| NewerLog {
         node: log.node,
-        directory: log.directory.clone(),
-        is_damaged: log.summary.is_err(),
+        directory: log.directory.parent().unwrap_or(&log.directory).to_owned(),
+        is_damaged: !log.is_intact(),
     });
     let newer: Vec<_> = newer.collect();
 
-    let intact = logs.iter().filter(|log| log.summary.is_ok());
+    let intact = logs.iter().filter(|log| log.is_intact());
     let readable: BTreeSet<NodeId> = intact.clone().map(|log| log.node).collect();
-    let is_complete = has_same_voters
-        && !may_hide_entries(&best.configuration, model, |node| readable.contains(node));
+    let is_complete =
+        has_same_voters && !is_quorum(&best.configuration, |node| !readable.contains(node));
     plan.acknowledged_may_be_lost &= !is_complete;
     plan.acknowledged_may_be_lost |= !newer.is_empty();
     plan.missing.retain(|node| !readable.contains(node));
     add_survivors(plan, &logs, best);
 
-    let usable: Vec<_> = intact.filter(|log| !log.is_retired).collect();
-    let intact: BTreeSet<NodeId> = usable.iter().map(|log| log.node).collect();
-    let latest = usable.last().and_then(|log| log.contents()).unwrap_or(best);
-    let has_quorum = has_quorum(&latest.configuration, model, |node| intact.contains(node));
-    Comparison { newer, intact: intact.into_iter().collect(), has_quorum }
+    let voting: Vec<_> = intact.filter(|log| !log.is_retired).collect();
+    let latest = voting.last().and_then(|log| log.contents()).unwrap_or(best);
+    let votes = |node: &NodeId| voting.iter().any(|log| log.node == *node);
+    let usable = logs.iter().filter(|log| log.summary.is_ok() && !log.is_retired);
+    let usable: BTreeSet<_> = usable.map(|log| log.node).collect();
+    let has_quorum = is_quorum(&latest.configuration, votes);
+    Comparison { newer, usable: usable.into_iter().collect(), has_quorum }
 }
 
 /// Lists the nodes that the operator has not named, unless they have no log at all.
@@ -235,7 +270,7 @@ mod tests {
             is_retired: false,
             has_files: true,
             summary: Ok(log_summary(&[(1, entries)], voters, &[])),
-            damaged: None,
+            reach: (Term(1), LogIndex(entries)),
             data: Some(DataDigest { revision: Revision(revision), ..data }),
         }
     }
@@ -243,9 +278,8 @@ mod tests {
     /// Plans a recovery from the first log. Returns the plan and the nodes with newer logs.
     fn recover(logs: &[ExaminedLog]) -> (RecoveryPlan, Vec<u64>) {
         let named = [(logs[0].node, logs[0].summary.clone())];
-        let model = FaultModel::Crash;
-        let (mut plan, _) = derive_plan(&named, &Default::default(), (false, true), model).unwrap();
-        let newer = compare(&mut plan, logs, model).newer;
+        let (mut plan, _) = derive_plan(&named, &Default::default(), (false, true)).unwrap();
+        let newer = compare(&mut plan, logs).newer;
         (plan, newer.iter().map(|log| log.node.0).collect())
     }
 

@@ -16,7 +16,8 @@ use std::path::Path;
 use super::standalone::exchange;
 use super::{
     Comparison, NewerLog, QUORUM_SURVIVES, RecoverError, RecoveryPlan, RecoveryResult, Survivor,
-    back_up, copy_directory, finish, io_error, is_outdated, lock_stopped, refused, retire,
+    back_up, copy_directory, finish, io_error, is_outdated, is_quorum, lock_stopped, of_voters,
+    refused, retire,
 };
 use crate::state::StateFile;
 use kvraft_config::etcd::{
@@ -25,7 +26,6 @@ use kvraft_config::etcd::{
 use kvraft_config::{
     ClusterConfig, ClusterDirectory, LockedFile, Member, NodeDirectory, replace_file,
 };
-use kvraft_consensus::FaultModel;
 use kvraft_etcd_snapshot::applied_index;
 use kvraft_etcd_snapshot::wal::{LogEnd, read_end};
 use kvraft_types::NodeId;
@@ -71,7 +71,7 @@ pub fn plan(
     let mut missing = voters.clone();
     missing.retain(|voter| usable().all(|(id, _)| id != *voter));
     let is_outdated = is_outdated(directory, &state, from);
-    if config.fault_model().is_quorum(voters.len() - missing.len(), voters.len()) && !is_outdated {
+    if is_quorum(&of_voters(&voters), |voter| !missing.contains(voter)) && !is_outdated {
         return refused(QUORUM_SURVIVES);
     }
     let mut plan = RecoveryPlan {
@@ -84,6 +84,7 @@ pub fn plan(
         term: best.term,
         index: best.committed.next(),
         acknowledged_may_be_lost: true,
+        unused: Vec::new(),
     };
     let mut comparison = compare(&mut plan, &best, directory, &state);
     comparison.has_quorum &= !is_outdated;
@@ -120,15 +121,14 @@ fn compare(
     ends.sort_by_key(|(end, _)| (end.committed, end.term));
     let latest = ends.last().and_then(|(_, log)| noted_voters(&directory.node(log.node)));
     let voters = latest.as_ref().unwrap_or(&plan.voters_before);
-    let present = voters.iter().filter(|voter| intact.contains(voter)).count();
-    let has_quorum = FaultModel::Crash.is_quorum(present, voters.len());
+    let has_quorum = is_quorum(&of_voters(voters), |voter| intact.contains(voter));
     // Another survivor would keep only what it knows to be committed. A quorum keeps the rest too.
     ends.retain(|(end, log)| {
         log.node != plan.chosen
             && end.last_request > best.committed
             && (end.committed > best.committed || has_quorum)
     });
-    Comparison { newer: ends.into_iter().map(|(_, log)| log).collect(), intact, has_quorum }
+    Comparison { newer: ends.into_iter().map(|(_, log)| log).collect(), usable: intact, has_quorum }
 }
 
 fn inspect(id: NodeId, node: &NodeDirectory) -> Result<LogEnd, Unusable> {

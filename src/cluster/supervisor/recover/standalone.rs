@@ -5,15 +5,17 @@
 //! [asked them](kvraft_hosts::replacement).
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
-use super::comparison::{self, Comparison};
+use super::comparison::{self, Comparison, ExaminedLog};
+use super::salvaged_log::SalvagedLog;
 use super::{
     RecoverError, RecoveryPlan, RecoveryResult, copy_directory, derive_plan, io_error, refused,
+    sync,
 };
 use crate::core_choice::hard_state_format;
 use crate::offline_log;
@@ -21,7 +23,7 @@ use crate::state::StateFile;
 use kvraft_config::{
     ClusterConfig, ClusterDirectory, HostPort, PeerUrls, json_file, new_cluster_id,
 };
-use kvraft_consensus::{Algorithm, SnapshotMetadata};
+use kvraft_consensus::SnapshotMetadata;
 use kvraft_hosts::Answer;
 use kvraft_hosts::generation::GenerationRecord;
 use kvraft_hosts::replacement::{
@@ -42,6 +44,7 @@ pub struct HostRecovery {
     mark: SnapshotMetadata,
     /// Last entry of the survivor's log.
     end: (Term, LogIndex),
+    salvaged: SalvagedLog,
     jump: RevisionJump,
     /// Record of the new log.
     record: GenerationRecord,
@@ -67,7 +70,9 @@ pub fn plan_host(
     identity: Identity,
     HostChanges { host, jump, is_forced }: HostChanges<'_>,
 ) -> Result<HostRecovery, RecoverError> {
-    let summary = offline_log::inspect(log, identity, hard_state_format())?;
+    let mut examined = ExaminedLog::read(log, identity, false);
+    let salvaged = comparison::combine(identity.cluster, vec![&mut examined])?;
+    let summary = examined.summary.map_err(RecoverError::Refused)?;
     let (node, mut nodes) = (identity.node, summary.configuration.addresses.clone());
     if !nodes.contains_key(&node) {
         return refused(format!("node {node} is no member in its own log: use another host"));
@@ -76,7 +81,8 @@ pub fn plan_host(
     let record: GenerationRecord =
         json_file::read(&path).map_err(|error| io_error("read", &path, error))?;
     let before = &summary.configuration;
-    let is_alone = before.voters == [node].into() && before.outgoing.is_empty();
+    let is_alone =
+        before.voters == [node].into() && before.outgoing.is_empty() && !salvaged.is_needed;
     if is_alone && host.is_none() && jump == RevisionJump::None && !is_forced {
         return refused(format!("node {node} is the only voter already: just start it"));
     }
@@ -94,11 +100,12 @@ pub fn plan_host(
         }
     }
     nodes.extend(host.map(|host| (node, PeerUrls::from(host).to_string())));
-    let end = (summary.last_term, summary.last_index);
-    let model = Algorithm::default().fault_model();
-    let (plan, configuration) = derive_plan(&[(node, Ok(summary))], &nodes, (false, true), model)?;
+    let end = summary.end();
+    let (mut plan, configuration) = derive_plan(&[(node, Ok(summary))], &nodes, (false, true))?;
+    plan.unused = salvaged.unused();
     let mark = SnapshotMetadata { index: plan.index, term: plan.term, configuration };
-    Ok(HostRecovery { plan, log: log.to_owned(), identity, mark, end, jump, record, others, moves })
+    let log = log.to_owned();
+    Ok(HostRecovery { plan, log, identity, mark, end, salvaged, jump, record, others, moves })
 }
 
 /// Nodes that a command must ask before it carries out a recovery.
@@ -127,11 +134,12 @@ pub fn neighbours(recovery: &HostRecovery) -> Neighbours {
 
 /// Checks a recovery against the `answers` of the other hosts. Nodes that answer are not missing.
 pub fn check_hosts(recovery: &mut HostRecovery, answers: &[Answer]) -> Result<(), Refusal> {
+    let is_damaged = recovery.salvaged.is_needed;
     let HostRecovery { plan, record, identity: Identity { cluster, node }, end, moves, .. } =
         recovery;
     let Some(host) = record.host.clone() else { return Ok(()) };
     check_command(&host, record, answers)?;
-    if !record.is_forced && !*moves {
+    if !record.is_forced && !*moves && !is_damaged {
         let voters = plan.voters_before.iter().copied().collect();
         check_quorum_is_lost(&host, (*cluster, *node), &voters, answers)?;
     }
@@ -139,7 +147,7 @@ pub fn check_hosts(recovery: &mut HostRecovery, answers: &[Answer]) -> Result<()
         check_log_is_newest(&host, *cluster, *end, answers)?;
     }
     let members = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok()?.member());
-    for member in members.filter(|member| member.cluster == *cluster) {
+    for member in members.filter(|member| member.cluster == *cluster && !member.is_damaged) {
         plan.missing.retain(|missing| *missing != member.node);
     }
     Ok(())
@@ -148,13 +156,12 @@ pub fn check_hosts(recovery: &mut HostRecovery, answers: &[Answer]) -> Result<()
 /// Compares the survivor with the other nodes, if its directory is part of a cluster's directory.
 pub fn compare_with_cluster(recovery: &mut HostRecovery) -> Comparison {
     let Some(logs) = logs_of_cluster(recovery) else { return Comparison::default() };
-    let model = Algorithm::default().fault_model();
-    let comparison = comparison::compare(&mut recovery.plan, &logs, model);
+    let comparison = comparison::compare(&mut recovery.plan, &logs);
     recovery.mark.term = recovery.plan.term;
     comparison
 }
 
-fn logs_of_cluster(recovery: &HostRecovery) -> Option<Vec<comparison::ExaminedLog>> {
+fn logs_of_cluster(recovery: &HostRecovery) -> Option<Vec<ExaminedLog>> {
     let node_directory = recovery.log.parent()?.canonicalize().ok()?;
     let directory = ClusterDirectory::at(node_directory.parent()?.parent()?).ok()?;
     let config = ClusterConfig::read(&directory.cluster_toml()).ok()?;
@@ -175,7 +182,8 @@ impl HostRecovery {
         if self.has_fixed_cluster() {
             copy_directory(&log, &backup).inspect_err(|_| drop(fs::remove_dir_all(&backup)))?;
             sync_with_parent(&backup)?;
-            let HostRecovery { identity, mark, jump, .. } = self;
+            let HostRecovery { identity, mark, jump, salvaged, .. } = self;
+            salvaged.write(identity)?;
             offline_log::recover_in_place(&log, identity, hard_state_format(), mark, jump)?;
         } else {
             self.write_next_generation(&backup)
@@ -196,6 +204,7 @@ impl HostRecovery {
         let HostRecovery { log, identity, mark, jump, record, .. } = self;
         let permitted = fs::metadata(log).and_then(|it| fs::set_permissions(to, it.permissions()));
         permitted.map_err(|error| io_error("protect", to, error))?;
+        self.salvaged.write(*identity)?;
         let mut parts = offline_log::recovered_state(log, *identity, mark, *jump)?.snapshot();
         let next = Identity { cluster: new_cluster_id(), ..*identity };
         let (format, segment_bytes) = (hard_state_format(), LogOptions::default().segment_bytes);
@@ -218,8 +227,5 @@ pub(super) fn exchange(new: &Path, log: &Path) -> io::Result<()> {
 }
 
 fn sync_with_parent(directory: &Path) -> Result<(), RecoverError> {
-    directory.ancestors().take(2).try_for_each(|directory| {
-        let synced = File::open(directory).and_then(|directory| directory.sync_all());
-        synced.map_err(|error| io_error("sync", directory, error))
-    })
+    directory.ancestors().take(2).try_for_each(sync)
 }

@@ -26,7 +26,7 @@ pub(super) fn log_summary(runs: &[(u64, u64)], voters: &[u64], outgoing: &[u64])
         },
         snapshot: LogIndex(0),
         term_runs,
-        torn: false,
+        damage: None,
     }
 }
 
@@ -44,7 +44,7 @@ fn cluster(nodes: u32) -> (tempfile::TempDir, ClusterDirectory, ClusterConfig, S
 fn plan_for(nodes: u32, logs: Vec<(u64, LogSummary)>, keep: bool) -> Result<RecoveryPlan, String> {
     let (_temporary, _, _, state) = cluster(nodes);
     let looked: Vec<_> = logs.into_iter().map(|(id, held)| (NodeId(id), Ok(held))).collect();
-    derive_plan(&looked, &addresses(&state), (keep, false), FaultModel::Crash)
+    derive_plan(&looked, &addresses(&state), (keep, false))
         .map(|(plan, _)| plan)
         .map_err(|error| error.to_string())
 }

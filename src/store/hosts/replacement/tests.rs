@@ -140,6 +140,18 @@ fn a_recovery_is_needless_if_the_node_completes_a_majority() {
 }
 
 #[test]
+fn damaged_hosts_are_no_majority() {
+    let damaged = MemberState { cluster: OLD, is_damaged: true, ..Default::default() };
+    let others = answers(&[damaged.clone(), damaged].map(|state| Some(HostState::Member(state))));
+    let voters = (1..=3).map(NodeId).collect();
+    assert_eq!(check_quorum_is_lost(&host(1), (OLD, NodeId(1)), &voters, &others), Ok(()));
+    assert_eq!(check_command(&host(1), &mut recovered(), &others), Ok(()));
+    assert!(
+        check_command(&host(1), &mut recovered(), &answers(&[old(false), old(false)])).is_err()
+    );
+}
+
+#[test]
 fn only_the_most_advanced_log_among_the_hosts_that_answer_is_recovered() {
     let ending = |node, term, index| {
         let acknowledged = [(NodeId(node), (Term(term), LogIndex(index)))].into();

@@ -3,10 +3,11 @@
 use super::ActiveReplica;
 use crate::repair_responder::ReadRecipient;
 use crate::snapshot_notice::SnapshotNotice;
+use crate::start_barrier::StartBarrier;
 use crate::{Fatal, Observation, Output, quorum_guard};
 use kvraft_consensus::{Consensus, Effect, Entry, Input, Payload, Persist};
 use kvraft_kv::auth::EntryResult;
-use kvraft_storage::{Disk, LogEvent};
+use kvraft_storage::{Disk, LogEvent, set_aside};
 
 impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
     pub(super) fn step(&mut self, input: Input<C>) {
@@ -126,6 +127,16 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
             self.router.answer_reads(&mut self.cx);
             self.cx.inputs.push_back(Input::Applied { index });
         }
+        if set_aside::exists(&self.log) && self.has_caught_up() {
+            set_aside::delete(&mut self.log);
+        }
+    }
+
+    /// True if the replica takes part, and has stored all that was committed before its start.
+    fn has_caught_up(&self) -> bool {
+        let stored = || self.cx.state.index().min(self.core().status().durable_index);
+        self.core().recovering().is_none()
+            && matches!(self.router.barrier, StartBarrier::At(at) if at <= stored())
     }
 
     /// Handles the operations that the disk has completed.

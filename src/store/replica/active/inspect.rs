@@ -7,14 +7,18 @@ use crate::status::{CorePosition, TracedRequest};
 use crate::{Observation, RepairStatus, ReplicaStatus};
 use kvraft_consensus::{Checkpoint, Consensus};
 use kvraft_kv::StateMachine;
-use kvraft_storage::Disk;
+use kvraft_storage::{Disk, salvage};
 use kvraft_types::{LeaseId, RequestId, Revision};
 
 impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
     pub fn status(&self) -> ReplicaStatus {
         let machine = self.machine();
+        let consensus = self.core().status();
+        let repair = self.recovery_status();
+        let salvaged = repair.as_ref().map(|_| salvage::noted_end(&self.log)).unwrap_or_default();
         ReplicaStatus {
-            consensus: self.core().status(),
+            recoverable_end: salvaged.max((consensus.last_term, consensus.last_index)),
+            consensus,
             log: self.log.status(),
             revision: machine.revision(),
             keys: machine.keys(),
@@ -33,7 +37,7 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
             snapshot_being_taken: self.snapshots.taking(),
             snapshot_being_installed: self.installer.index(),
             disagreed_at: self.cx.disagreed_at,
-            repair: self.recovery_status(),
+            repair,
             pending_requests: self.cx.pending.count(),
             counters: self.cx.counters,
         }

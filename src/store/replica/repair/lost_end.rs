@@ -3,25 +3,41 @@
 //! The replica cannot ask for single entries, because it does not know what it has lost. It keeps
 //! the readable beginning of its log, and starts a core that [recovers](Consensus::after_loss).
 //!
-//! That removes whatever lies behind the damage, which may be the last copy if other nodes are
-//! damaged too. So the replica changes no file before it has heard from a leader, or from so many
-//! running cores that one of them is in every quorum.
+//! That [sets aside](kvraft_storage::set_aside) whatever lies behind the damage, which may be the
+//! last copy if other nodes are damaged too. So the replica changes no file before it has heard
+//! from a leader, or from so many intact peers that one of them is in every quorum.
+//!
+//! A core that runs is no proof of an intact log:
+//!
+//! 1. S1 and S2 commit entry 9. S2 loses it, and starts a core that recovers.
+//! 2. An earlier segment of S1 is damaged. Entry 9 is intact behind it.
+//! 3. S1 hears the cores of S2 and S3, and neither has entry 9.
+//!
+//! So the replica asks each running peer for an entry that no log has. A peer answers that it lacks
+//! the entry only if it has lost none.
 
 use std::collections::BTreeSet;
 
 use super::{FOUNDING, RepairingReplica};
+use crate::{Output, PeerMessage, RepairVerdict};
+use kvraft_consensus::roster::Roster;
 use kvraft_consensus::{Consensus, Entry, Payload, ToBytes};
+use kvraft_known_bugs::RepairBug;
 use kvraft_storage::{Disk, LogError, lost_end, snapshot_repair};
-use kvraft_types::{NodeId, Term};
+use kvraft_types::{LogIndex, NodeId, Term};
+
+/// Index that no log reaches, and that a transport still carries.
+pub(super) const BEYOND_EVERY_LOG: LogIndex = LogIndex(1 << 59);
 
 pub(crate) struct LostEnd {
     pub error: LogError,
     /// Hard state with which the core starts.
     hard_state: Vec<u8>,
-    /// Peers whose cores run.
-    running: BTreeSet<NodeId>,
-    /// True once the peers are known to have all committed entries.
-    pub is_covered: bool,
+    /// Voters that were asked in this round of requests.
+    pub asked: BTreeSet<NodeId>,
+    /// Peers that have lost no entry, by their latest answer.
+    intact: BTreeSet<NodeId>,
+    has_heard_leader: bool,
 }
 
 impl LostEnd {
@@ -29,7 +45,8 @@ impl LostEnd {
     pub fn new<C: Consensus>(error: LogError, last: &C::HardState) -> Result<LostEnd, LogError> {
         let Some(hard_state) = C::after_loss(last) else { return Err(error) };
         let hard_state = hard_state.to_bytes();
-        Ok(LostEnd { error, hard_state, running: BTreeSet::new(), is_covered: false })
+        let (asked, intact) = Default::default();
+        Ok(LostEnd { error, hard_state, asked, intact, has_heard_leader: false })
     }
 }
 
@@ -40,13 +57,34 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
         C::FAULT_MODEL.repairs_lost_end(others.count() + 1)
     }
 
+    /// True if the peers are known to have all committed entries.
+    pub(super) fn is_covered(&self, lost: &LostEnd) -> bool {
+        let roster = Roster::new(C::FAULT_MODEL, self.newest_configuration(), |_| None);
+        lost.has_heard_leader || !roster.is_quorum(|member| !lost.intact.contains(&member.node))
+    }
+
     pub(super) fn note_running_core(&mut self, peer: NodeId, message: &C::Message) {
-        let voters = self.newest_configuration().voters.clone();
+        let is_voter = self.newest_configuration().voters.contains(&peer);
         let Some(lost) = &mut self.lost_end else { return };
-        lost.running.extend(voters.get(&peer));
-        let meets_every_quorum =
-            lost.running.len() + C::FAULT_MODEL.quorum(voters.len()) > voters.len();
-        lost.is_covered |= meets_every_quorum || C::is_from_leader(message);
+        lost.has_heard_leader |= C::is_from_leader(message);
+        if !is_voter {
+            return;
+        }
+        if self.options.consensus.bugs.is(RepairBug::RepairDeletesLastCopy) {
+            lost.intact.insert(peer);
+        } else if lost.asked.insert(peer) {
+            let message = PeerMessage::RepairRequest { index: BEYOND_EVERY_LOG, term: None };
+            self.outputs.push(Output::Send { to: peer, message });
+        }
+    }
+
+    /// Handles the answer of a member about [`BEYOND_EVERY_LOG`].
+    pub(super) fn note_condition(&mut self, peer: NodeId, verdict: &RepairVerdict) {
+        let Some(lost) = &mut self.lost_end else { return };
+        match verdict {
+            RepairVerdict::Lacks => lost.intact.insert(peer),
+            _ => lost.intact.remove(&peer),
+        };
     }
 
     /// Makes the log end at the damage, with the hard state of a recovery.

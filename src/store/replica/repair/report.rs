@@ -4,7 +4,7 @@ use super::RepairingReplica;
 use crate::{RepairStatus, ReplicaStatus};
 use kvraft_consensus::Consensus;
 use kvraft_protocol::{RefusalReason, Response};
-use kvraft_storage::Disk;
+use kvraft_storage::{Disk, salvage};
 
 impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
     pub fn status(&self) -> ReplicaStatus {
@@ -18,6 +18,7 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
         status.snapshot_index = self.snapshot.index;
         status.machine_supports = self.options.machine.supports;
         status.log = log;
+        status.recoverable_end = salvage::noted_end(&self.log);
         let damaged = self.log.damaged();
         let gap = self.lost.as_ref().and_then(|lost| Some((lost.gap_start(), lost.gap_end()?)));
         let in_gap = gap.map_or(0, |(start, end)| start.distance_to(end.next()) as usize);

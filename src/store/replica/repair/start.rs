@@ -9,7 +9,7 @@ use crate::snapshot_notice::{Notices, SnapshotNotice};
 use crate::{Options, Output};
 use kvraft_consensus::{Consensus, ToBytes};
 use kvraft_known_bugs::RepairBug;
-use kvraft_storage::{Disk, LogError, Recovered, SegmentLog};
+use kvraft_storage::{Disk, LogError, Recovered, SegmentLog, salvage};
 use kvraft_types::Instant;
 
 impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
@@ -37,6 +37,7 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
     ) -> Result<Self, LogError> {
         let bugs = options.consensus.bugs;
         let lost = LostSnapshot::find(&mut log, &recovered, bugs)?;
+        salvage::note_end(&mut log);
         let Recovered { snapshot, configurations, log_start, term_runs, hard_state, .. } =
             recovered;
         let hard_state = C::HardState::from_bytes(&hard_state).unwrap_or_default();

@@ -8,6 +8,7 @@ use std::time::SystemTime;
 
 use super::super::disk::{FileName, Operation};
 use super::super::format::parse_segment_name;
+use super::super::set_aside::is_set_aside;
 use super::super::snapshot_format::parse_snapshot_name;
 use super::samples::Samples;
 use super::verification::ExpectedLog;
@@ -95,7 +96,8 @@ impl Ledger {
             }
             Operation::Allocate { .. } | Operation::Sync { .. } => file.checked = None,
             Operation::Rename { from, to } if has_succeeded => {
-                let moved = self.files.remove(from);
+                // An operator may move or delete a file that the log has given up.
+                let moved = self.files.remove(from).filter(|_| !is_set_aside(to));
                 self.files.extend(moved.map(|file| (to.clone(), file)));
             }
             _ => {}

@@ -5,15 +5,14 @@ use std::ops::RangeInclusive;
 use std::path::Path;
 
 use super::ReadOnlyDisk;
-use crate::disk::{Disk, FileName, Operation};
+use crate::disk::{Disk, FileName};
 use crate::error::LogError;
 use crate::format::{HEADER_LEN, Identity, SEAL_LEN, parse_segment_name};
 use crate::log::SegmentLog;
 use crate::segment_discovery::read_headers;
 use crate::segment_reader::SegmentReader;
-use crate::snapshot_format::{Item, SnapshotDecoder, snapshot_name};
-
-const CHUNK_BYTES: usize = 1 << 20;
+use crate::snapshot_file::read_intact;
+use crate::snapshot_format::snapshot_name;
 
 /// Facts about a log that its checksums cannot prove, because an older copy has valid ones too.
 pub(super) struct ExpectedLog {
@@ -37,7 +36,8 @@ impl ExpectedLog {
     pub fn is_intact(&self, directory: &Path, name: &str, length: u64) -> bool {
         let Ok(mut disk) = ReadOnlyDisk::open(directory) else { return false };
         if parse_segment_name(name).is_none() {
-            return self.read_snapshot(&mut disk, name).is_some();
+            let mark = read_intact(&mut disk, self.identity.cluster, name);
+            return mark.is_some_and(|mark| snapshot_name(mark.index, mark.term) == name);
         }
         let end = self.end_of_groups(&mut disk, name, length);
         end.is_ok_and(|end| self.ends.get(name).is_none_or(|ends| ends.contains(&end)))
@@ -57,25 +57,5 @@ impl ExpectedLog {
             end = group.end;
         }
         Ok(end)
-    }
-
-    /// Returns `None` at the first flaw.
-    fn read_snapshot(&self, disk: &mut impl Disk, name: &str) -> Option<()> {
-        let mut decoder = SnapshotDecoder::new(self.identity.cluster);
-        let mut offset = 0;
-        loop {
-            let read = Operation::Read { file: name.to_owned(), offset, length: CHUNK_BYTES };
-            let chunk = disk.execute(read).ok()?.into_bytes();
-            if chunk.is_empty() {
-                return decoder.finish().ok();
-            }
-            offset += chunk.len() as u64;
-            decoder.push(&chunk);
-            while let Some(item) = decoder.item().ok()? {
-                if matches!(item, Item::Mark(it) if snapshot_name(it.index, it.term) != name) {
-                    return None;
-                }
-            }
-        }
     }
 }

@@ -9,15 +9,17 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use rustix::fs::{FallocateFlags, SeekFrom};
+use rustix::fs::SeekFrom;
 
 use super::super::disk::{
     Completion, DiskError, DiskErrorKind, FileName, Operation, OperationId, Outcome, WriteTimings,
 };
+use super::super::format::{HEALED_FILE, NEXT_FILE};
 use super::super::required_end::END_FILE;
 use super::super::snapshot_format::parse_snapshot_name;
 use super::ledger::Ledger;
 use super::reclaimer::Reclaimer;
+use super::reservation::{allocate, is_copied_on_write, overwrite_in_place};
 use super::verification::ExpectedLog;
 use super::watch::{Accident, Disturbance, Findings, accident_of, set_aside};
 use super::{DiskFaultInjector, describe, list_files, open_directory};
@@ -150,6 +152,9 @@ impl Worker {
             }
             Operation::Create { file, size } => self.create(file, *size)?,
             Operation::Allocate { file, size } => {
+                if is_copied_on_write(self.file(file)?) {
+                    self.replace_by_reserved_copy(file)?;
+                }
                 let file = self.file(file)?;
                 if file.metadata()?.len() < *size {
                     allocate(file, *size)?;
@@ -292,6 +297,10 @@ impl Worker {
         let mut options = OpenOptions::new();
         options.read(true).write(true).create_new(true).mode(0o600);
         let file = options.open(&path)?;
+        // Only segments are overwritten. They work without this until the disk is full.
+        if [NEXT_FILE, HEALED_FILE].contains(&name) {
+            let _ = overwrite_in_place(&file);
+        }
         if size > 0
             && let Err(error) = allocate(&file, size)
         {
@@ -303,6 +312,26 @@ impl Worker {
         self.open.retain(|(open, _)| open != name);
         self.cache_handle(name, file);
         Ok(())
+    }
+
+    /// Replaces a segment that Btrfs copies on write, because only a new file can be told not to.
+    /// Without space for the copy, the segment stays as it is.
+    fn replace_by_reserved_copy(&mut self, name: &str) -> Result<(), IoFailure> {
+        let (path, temporary) = (self.directory.join(name), self.directory.join(HEALED_FILE));
+        let mut copy = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary);
+        let copied = copy.as_mut().is_ok_and(|copy| {
+            let copied = overwrite_in_place(copy)
+                .and_then(|()| io::copy(&mut File::open(&path)?, copy))
+                .and_then(|_| copy.sync_all());
+            copied.is_ok() && std::fs::rename(&temporary, &path).is_ok()
+        });
+        if !copied {
+            let _ = std::fs::remove_file(temporary);
+            return Ok(());
+        }
+        self.open.retain(|(open, _)| open != name);
+        self.ledger.insert(name, &copy?.metadata()?);
+        self.handle.0.sync_all().map_err(IoFailure::Sync)
     }
 
     /// Returns the open file called `name`, and opens it if necessary.
@@ -441,25 +470,6 @@ impl Drop for Worker {
         if self.holds_acknowledged_writes() {
             // Nobody is left to learn of an error, as with the kernel's own writeback.
             let _ = self.write_back();
-        }
-    }
-}
-
-/// Makes the file `size` bytes long and reserves the space, so that a later write within it never
-/// runs out of space.
-///
-/// Does not use fs2: its `allocate` calls posix_fallocate, which *returns* the error number, but
-/// then reports the unrelated value of errno. A full disk could not be distinguished from other
-/// errors.
-fn allocate(file: &File, size: u64) -> io::Result<()> {
-    loop {
-        match rustix::fs::fallocate(file, FallocateFlags::empty(), 0, size) {
-            Ok(()) => return Ok(()),
-            Err(rustix::io::Errno::INTR) => {}
-            // The file system cannot reserve space. Later writes may be refused, which the log
-            // handles.
-            Err(rustix::io::Errno::OPNOTSUPP) => return file.set_len(size),
-            Err(error) => return Err(error.into()),
         }
     }
 }

@@ -19,6 +19,7 @@ mod random_damage;
 mod reads;
 mod repair;
 mod rewrite;
+mod salvage;
 mod snapshot_damage;
 mod snapshots;
 

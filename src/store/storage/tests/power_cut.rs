@@ -143,3 +143,33 @@ fn a_briefly_full_disk_only_delays_writes() {
     }
     assert!(seen.contains("failed") && seen.contains("rejected"), "{seen:?}");
 }
+
+#[test]
+fn a_length_that_no_write_has_reached_is_lost() {
+    let mut disk = MemoryDisk::new();
+    disk.execute(Operation::Create { file: "f".into(), size: 100 }).unwrap();
+    disk.execute(Operation::reach("f", 10, true)).unwrap();
+    disk.execute(Operation::SyncDirectory).unwrap();
+    disk.crash(Crash::LoseUnsynced);
+    assert_eq!(disk.used(), 10);
+}
+
+/// 1. A start extends the segment, and the process dies before that length is durable.
+/// 2. The next start finds the file long enough, and may be unable to write to it.
+/// 3. The power fails after a write.
+#[test]
+fn a_start_does_not_rely_on_a_length_that_an_earlier_one_has_left() {
+    for (steps, is_full) in (0..8).flat_map(|steps| [(steps, false), (steps, true)]) {
+        let disk = new_disk();
+        disk.power_off_after(steps);
+        let _ = open(&disk);
+        disk.crash(Crash::LoseNothing);
+        disk.set_writes_full(is_full);
+        let (mut log, _) = opened(&disk);
+        disk.set_writes_full(false);
+        log.append(&entries(1, vec![command(2, 1, vec![1; 500])]));
+        assert_eq!(durable(&settle(&mut log, Instant::default()).unwrap()), Some(WriteId(1)));
+        disk.crash(Crash::LoseUnsynced);
+        assert_eq!(opened(&disk).1.last_index, LogIndex(2), "{steps}, {is_full}");
+    }
+}
