@@ -69,6 +69,7 @@ struct Change {
   node    @0 :UInt64;
   address @1 :Text;               # peer address of a new learner or a relocated member
   kind    @2 :Kind;
+  promote @3 :Bool;               # for a single addLearner: promote it once it has caught up
 
   enum Kind {
     addLearner @0;

@@ -249,22 +249,6 @@ impl ClusterView {
         }
         Ok(found)
     }
-
-    /// Returns true if some running voter is connected in both directions to a quorum of the
-    /// voters, itself included, with `cut` active. Otherwise, no write can be acknowledged.
-    pub fn reaches_quorum(
-        &self,
-        runs: &BTreeSet<NodeId>,
-        cut: &BTreeSet<DirectedLink>,
-        model: FaultModel,
-    ) -> bool {
-        let up: Vec<NodeId> = self.voters.intersection(runs).copied().collect();
-        let sees = |a: &NodeId, b: &NodeId| !cut.contains(&(*a, *b)) && !cut.contains(&(*b, *a));
-        up.iter().any(|center| {
-            let reached = up.iter().filter(|other| sees(center, other)).count();
-            model.is_quorum(reached, self.voters.len())
-        })
-    }
 }
 
 /// Returns the nodes that any of `selectors` selects. The `majority` is a quorum of `model`.

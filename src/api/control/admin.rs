@@ -17,7 +17,7 @@ use bytes::Bytes;
 use super::client::{NodeClient, wire_millis};
 use super::error::{ControlError, not_in_schema, optional_node, text};
 use kvraft_consensus::MembershipChange;
-use kvraft_protocol::{AdminRequest, AdminResult};
+use kvraft_protocol::{AdminRequest, AdminResult, new_voter};
 use kvraft_schema::control_capnp as schema;
 use kvraft_types::{LogIndex, Term};
 
@@ -74,11 +74,15 @@ fn read_outcome(from: schema::outcome::Reader<'_>) -> Result<AdminResult, Contro
 
 fn write_changes(
     changes: &[MembershipChange],
-    mut to: capnp::struct_list::Builder<'_, schema::change::Owned>,
+    to: schema::node::change_membership_params::Builder<'_>,
 ) {
     use schema::change::Kind;
+    let is_new_voter = new_voter(changes).is_some();
+    let changes = if is_new_voter { &changes[..1] } else { changes };
+    let mut list = to.init_changes(changes.len() as u32);
     for (at, change) in (0..).zip(changes) {
-        let mut to = to.reborrow().get(at);
+        let mut to = list.reborrow().get(at);
+        to.set_promote(is_new_voter);
         let (node, kind) = match change {
             MembershipChange::AddLearner { node, address } => {
                 to.set_address(address.as_str());
@@ -124,7 +128,13 @@ pub fn read_changes(
             }
         })
     };
-    from.iter().map(change).collect()
+    let mut changes = from.iter().map(change).collect::<Result<Vec<_>, ControlError>>()?;
+    if let [MembershipChange::AddLearner { node, .. }] = changes[..]
+        && from.get(0).get_promote()
+    {
+        changes.push(MembershipChange::Promote { node });
+    }
+    Ok(changes)
 }
 
 /// Description of a snapshot.
@@ -179,7 +189,7 @@ impl NodeClient {
             }
             AdminRequest::ChangeMembership { changes } => {
                 let mut request = self.client().change_membership_request();
-                write_changes(changes, request.get().init_changes(changes.len() as u32));
+                write_changes(changes, request.get());
                 request.get().set_timeout_millis(millis);
                 let response = self.call(deadline, request.send().promise).await?;
                 read_outcome(response.get().and_then(|it| it.get_outcome()).map_err(&malformed)?)
@@ -266,10 +276,12 @@ mod tests {
             let mut message = capnp::message::Builder::new_default();
             let mut root =
                 message.init_root::<schema::node::change_membership_params::Builder<'_>>();
-            write_changes(changes, root.reborrow().init_changes(changes.len() as u32));
+            write_changes(changes, root.reborrow());
             read_changes(root.into_reader().get_changes().unwrap())
         };
         assert_eq!(round(&all).unwrap(), all);
+        let voter = [all[0].clone(), MembershipChange::Promote { node: NodeId(4) }];
+        assert_eq!(round(&voter).unwrap(), voter);
         let nobody = round(&[MembershipChange::Remove { node: NodeId(0) }]).unwrap_err();
         assert!(nobody.to_string().contains("not a valid node id"), "{nobody}");
         let many = vec![MembershipChange::Promote { node: NodeId(1) }; MAX_CHANGES + 1];

@@ -99,8 +99,7 @@ impl State {
 }
 
 words! {
-    /// Intended membership of a node, as the supervisor was told. The actual membership is in the
-    /// log.
+    /// Membership of a node, which the supervisor derives from the log.
     MembershipIntent {
         Member = "member",
         /// The node is being added.

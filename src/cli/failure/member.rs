@@ -94,8 +94,11 @@ fn start_or_remove(down: &[String]) -> String {
 /// Returns the command that continues a change.
 fn resumption(kvctl: &Kvctl, change: UnfinishedChange) -> Command {
     match change {
-        UnfinishedChange::Add { is_learner: false } => kvctl.command("member add"),
-        UnfinishedChange::Add { is_learner: true } => kvctl.command("member add --learner"),
+        UnfinishedChange::Add { node, is_learner } => {
+            // The addition may finish by itself, and without the ID another one would begin.
+            let id = node.into_iter().flat_map(|node| ["--id".to_owned(), node.to_string()]);
+            kvctl.command("member add").args(id).args(is_learner.then_some("--learner"))
+        }
         UnfinishedChange::Promote(node) => kvctl.command("member promote").arg(node),
         UnfinishedChange::Remove { node, purges } => {
             kvctl.command("member remove").arg(node).args(purges.then_some("--purge"))

@@ -6,7 +6,7 @@ use std::{fs, io};
 
 use futures::future::LocalBoxFuture;
 
-use super::{Driver, Engine, Feature, JoinOrder, RefusedChange, Unsupported, etcd_refusal};
+use super::{Driver, Engine, Feature, RefusedChange, Unsupported, etcd_refusal};
 use kvraft_chaos::catalog::Engines;
 use kvraft_chaos::{Effects, FaultKind};
 use kvraft_config::clients::Clients;
@@ -163,17 +163,14 @@ impl Driver for Etcd {
         own.links = outgoing.collect();
     }
 
-    fn join_order(&self) -> JoinOrder {
-        JoinOrder::AddFirst
-    }
-
     fn exits_when_removed(&self) -> bool {
         true
     }
 
-    /// etcd's way to replace a lost disk is to remove the member, and add it at the same address.
-    fn may_rejoin(&self, node: &NodeDirectory) -> bool {
-        !has_log(node.path())
+    /// Only a member gets a log. A node without one may be added at the same address again, which
+    /// is etcd's way to replace a lost disk.
+    fn was_member(&self, node: &NodeDirectory, _: bool) -> bool {
+        has_log(node.path())
     }
 
     fn explain_lasting_refusal(&self, refused: &RefusedChange<'_>) -> Option<String> {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::future::LocalBoxFuture;
 
-use super::{Driver, Engine, Feature, JoinOrder, RefusedChange, Unsupported};
+use super::{Driver, Engine, Feature, RefusedChange, Unsupported};
 use kvraft_chaos::{Effects, FaultKind};
 use kvraft_config::{ClusterConfig, NodeDirectory};
 use kvraft_control::{ClusterStatus, NodeState, NodeStatus};
@@ -79,16 +79,12 @@ impl Driver for Kvraft {
 
     fn complete_state(&self, _: &mut NodeState, _: &[&NodeStatus]) {}
 
-    fn join_order(&self) -> JoinOrder {
-        JoinOrder::StartFirst
-    }
-
     fn exits_when_removed(&self) -> bool {
         false
     }
 
-    fn may_rejoin(&self, _: &NodeDirectory) -> bool {
-        false
+    fn was_member(&self, _: &NodeDirectory, is_id_used: bool) -> bool {
+        is_id_used
     }
 
     fn explain_lasting_refusal(&self, _: &RefusedChange<'_>) -> Option<String> {

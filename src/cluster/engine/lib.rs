@@ -26,15 +26,6 @@ pub use etcd::Etcd;
 pub use kvraft::Kvraft;
 pub use support::{Feature, RefusedChange, Unsupported};
 
-/// Order of the two steps with which a node joins.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum JoinOrder {
-    /// The node starts, and waits until it is added.
-    StartFirst,
-    /// The node can start only as a member.
-    AddFirst,
-}
-
 /// Store that the nodes of a cluster run.
 pub trait Engine: Debug + Sync {
     /// Returns the name in `--engine`.
@@ -120,13 +111,12 @@ pub trait Driver: Engine {
 
     // Membership.
 
-    fn join_order(&self) -> JoinOrder;
-
     /// True if a node exits by itself when it is removed.
     fn exits_when_removed(&self) -> bool;
 
-    /// True if a node that a client has removed stays, because a client may add it again.
-    fn may_rejoin(&self, node: &NodeDirectory) -> bool;
+    /// True if a node that the members do not list was one of them, and can never be one again.
+    /// `is_id_used` is true if the log shows that a member has had its id.
+    fn was_member(&self, node: &NodeDirectory, is_id_used: bool) -> bool;
 
     /// Returns the advice for a refusal that waiting cannot end. `None` if another attempt may
     /// succeed.

@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use kvraft_chaos::FaultKind;
+use kvraft_consensus::roster::Roster;
+use kvraft_types::NodeId;
 
 /// Something that one engine offers, and another may not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,18 +47,13 @@ pub enum Unsupported {
     Machine { engine: &'static str, what: &'static str, needs: &'static str, why: String },
 }
 
-/// Change of the members that the leader has refused. Members are named as `member remove` takes
-/// them.
+/// Change of the members that the leader has refused.
 pub struct RefusedChange<'a> {
     pub message: &'a str,
     pub is_addition: bool,
     /// Time since the first refusal.
     pub lasted: Duration,
-    /// Number of voters, whether they run or not.
-    pub voters: usize,
-    /// Voters that do not run or answer.
-    pub down: Vec<String>,
-    /// Voters that answer, but do not follow the leader.
-    pub cut_off: Vec<String>,
-    pub learners: Vec<String>,
+    pub roster: &'a Roster,
+    /// Names a member as `member remove` takes it.
+    pub name: &'a dyn Fn(NodeId) -> String,
 }

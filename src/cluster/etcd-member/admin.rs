@@ -32,7 +32,8 @@ pub async fn change(
     limit: Duration,
 ) -> Result<AdminResult> {
     let (verb, request) = match changes {
-        [AddLearner { address, .. }] => {
+        // etcd promotes no learner by itself, so the supervisor asks for that later.
+        [AddLearner { address, .. }] | [AddLearner { address, .. }, Promote { .. }] => {
             ("add", json!({ "peerURLs": [peer_url(&address.parse()?)?], "isLearner": true }))
         }
         [Promote { node }] => ("promote", json!({ "ID": id_of(member, *node).await? })),

@@ -4,20 +4,12 @@
 //! the request. The response is then "refused", which means no effect, or "unknown": the change may
 //! take effect at once, later or never.
 //!
-//! So the supervisor does not rely on responses. It pursues a [`MembershipGoal`] and repeats these
-//! steps:
-//!
-//! 1. Read the leader's configuration.
-//! 2. If the goal is reached there and committed, stop. It does not matter who made the change.
-//! 3. If no other change is under way, send the request. Continue with step 1 whatever the response
-//!    is.
+//! So the supervisor does not rely on responses. It [pursues](AdminClient::pursue) a goal: it reads
+//! the leader's status, and sends the request again until that status shows the effect. It does not
+//! matter who has caused it.
 //!
 //! Sending a request twice is harmless: the second one is refused or changes nothing. Ids are never
 //! reused, so the id of a removed node cannot refer to a new one.
-//!
-//! *Committed*: a configuration takes effect when it is appended, and can be lost if its leader is
-//! deposed. It counts as committed once the same leader, in the same term, has committed every
-//! entry that it had when the configuration was read.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -30,7 +22,6 @@ use super::events::ClusterEvent;
 use super::leadership::Leadership;
 use super::nodes::Nodes;
 use super::refusal::Refusal;
-use kvraft_config::Address;
 use kvraft_consensus::MembershipChange;
 use kvraft_control::{
     ControlError, LeaderTransfer, NodeClient, NodeStatus, Role, SnapshotResult, State,
@@ -38,12 +29,8 @@ use kvraft_control::{
 use kvraft_protocol::{AdminRequest, AdminResult};
 use kvraft_types::NodeId;
 
-/// Polling interval.
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
-
-/// Polling interval while waiting for a new leader. The reported time without a leader is only this
-/// precise.
-const FAST_POLL_INTERVAL: Duration = Duration::from_millis(2);
+/// Interval between two looks at the leader.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Timeout of a status request.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
@@ -51,8 +38,8 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 /// Timeout of one request. A request may be sent several times.
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Delay after a refusal.
-const RETRY_DELAY: Duration = Duration::from_millis(100);
+/// Delay after an unknown result. A leader accepts no writes during each attempt of a transfer.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Reason why a goal was not reached.
 #[derive(Debug)]
@@ -69,42 +56,22 @@ impl From<Refusal> for GoalError {
     }
 }
 
-/// Intended membership of a node.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum MembershipGoal {
-    /// The node receives the log, with or without a vote.
-    Member { node: NodeId, address: Address },
-    /// The node has a vote.
-    Voter { node: NodeId },
-    /// The node is not a member.
-    Gone { node: NodeId },
-}
-
-impl MembershipGoal {
-    /// True if the goal is reached in the latest configuration of `leader`.
-    fn holds(&self, leader: &NodeStatus) -> bool {
-        leader.outgoing.is_empty()
-            && match self {
-                MembershipGoal::Member { node, .. } => leader.is_member(*node),
-                MembershipGoal::Voter { node } => leader.voters.contains(node),
-                MembershipGoal::Gone { node } => !leader.is_member(*node),
-            }
-    }
-
-    fn request(&self) -> AdminRequest {
-        let change = match self {
-            MembershipGoal::Member { node, address } => {
-                MembershipChange::AddLearner { node: *node, address: address.to_string() }
-            }
-            MembershipGoal::Voter { node } => MembershipChange::Promote { node: *node },
-            MembershipGoal::Gone { node } => MembershipChange::Remove { node: *node },
-        };
-        AdminRequest::ChangeMembership { changes: vec![change] }
+impl GoalError {
+    /// Puts `what` in front of the reason why a request did not finish.
+    pub(super) fn during(self, what: &str) -> GoalError {
+        match self {
+            GoalError::Unfinished(why) => GoalError::Unfinished(format!("{what}: {why}")),
+            refused => refused,
+        }
     }
 }
 
-fn attempt_timeout(deadline: TokioInstant) -> Duration {
-    time_left(deadline).min(ADMIN_TIMEOUT)
+/// Next step towards a goal.
+pub(super) enum Step {
+    Done,
+    /// Wait, for this reason.
+    Wait(String),
+    Send(AdminRequest),
 }
 
 /// Returns the time left until `deadline`.
@@ -138,26 +105,21 @@ impl AdminClient {
 
     /// Returns the leader's current status, or `None` if there is no leader.
     pub async fn leader_status(&self) -> Option<NodeStatus> {
-        let id = self.leadership.current()?;
-        let status = self.fetch_status(id, STATUS_TIMEOUT).await.ok()?;
+        let mut status =
+            self.fetch_status(self.leadership.current()?, STATUS_TIMEOUT).await.ok()?;
+        // A former leader names its successor before the next poll finds it.
+        if status.role != Role::Leader {
+            status = self.fetch_status(status.leader?, STATUS_TIMEOUT).await.ok()?;
+        }
         (status.role == Role::Leader).then_some(status)
     }
 
-    /// Waits for a leader.
     pub async fn wait_for_leader(&self, deadline: TokioInstant) -> Result<NodeStatus, GoalError> {
-        loop {
-            if let Some(view) = self.leader_status().await {
-                return Ok(view);
-            }
-            if TokioInstant::now() >= deadline {
-                return Err(GoalError::Unfinished("there is no leader".into()));
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
+        self.pursue(deadline, async |_| Step::Done, |_| {}).await
     }
 
     /// Sends a request to `node`.
-    async fn send(
+    pub async fn send(
         &self,
         node: NodeId,
         request: &AdminRequest,
@@ -171,104 +133,85 @@ impl AdminClient {
         }
     }
 
-    /// Waits until the node of `view` has committed every entry that it had in `view`, still as the
-    /// leader of the same term. Returns its status then, or `None` if it lost leadership or the
-    /// time is up.
-    pub async fn wait_for_commit(
-        &self,
-        view: &NodeStatus,
-        deadline: TokioInstant,
-    ) -> Option<NodeStatus> {
+    /// Waits until `leader` has committed all entries of this status, and with them its members.
+    /// Returns false if the time is up, or if its term ends: the next leader may remove them.
+    pub async fn wait_for_commit(&self, leader: &NodeStatus, deadline: TokioInstant) -> bool {
         loop {
-            match self.fetch_status(view.node, STATUS_TIMEOUT).await {
-                Ok(now) if now.term != view.term || now.role != Role::Leader => return None,
-                Ok(now) if now.commit_index >= view.last_index => return Some(now),
-                _ if TokioInstant::now() >= deadline => return None,
+            match self.fetch_status(leader.node, STATUS_TIMEOUT).await {
+                Ok(now) if now.term != leader.term || now.role != Role::Leader => return false,
+                Ok(now) if now.commit_index >= leader.last_index => {
+                    // The next request for the members must include the change.
+                    self.nodes.note_members(&now);
+                    self.leadership.record_leader_status(&now);
+                    return true;
+                }
+                _ if TokioInstant::now() >= deadline => return false,
                 _ => tokio::time::sleep(POLL_INTERVAL).await,
             }
         }
     }
 
-    /// Sends requests until `goal` is reached. Passes the reason for each delay to `on_delay`.
-    pub async fn reach_goal(
+    /// Takes the steps that `next` chooses for the leader's status, and returns the last status.
+    /// Passes the reason for each delay to `on_delay`.
+    pub async fn pursue(
         &self,
-        goal: &MembershipGoal,
         deadline: TokioInstant,
+        next: impl AsyncFn(&NodeStatus) -> Step,
         on_delay: impl Fn(&str),
     ) -> Result<NodeStatus, GoalError> {
         let mut missing = "there is no leader".to_owned();
         let mut first_refusal = None;
-        loop {
-            if TokioInstant::now() >= deadline {
-                return Err(GoalError::Unfinished(missing));
-            }
+        while TokioInstant::now() < deadline {
             self.cluster.check_up()?;
-            let Some(view) = self.leader_status().await else {
-                tokio::time::sleep(POLL_INTERVAL).await;
-                continue;
-            };
-            if goal.holds(&view) {
-                if let Some(now) = self.wait_for_commit(&view, deadline).await {
-                    // The next request for the members must include the change.
-                    self.leadership.record_leader_status(&now);
-                    return Ok(view);
-                }
-                missing = format!("node {}, the leader, has not committed the change", view.node);
-                continue;
-            }
-            if !view.outgoing.is_empty() {
-                missing = "another membership change is in progress".into();
+            let known_leader = self.leadership.current();
+            let mut delay = POLL_INTERVAL;
+            if let Some(leader) = self.leader_status().await {
+                missing = match next(&leader).await {
+                    Step::Done => return Ok(leader),
+                    Step::Wait(why) => why,
+                    Step::Send(request) => {
+                        let time_limit = time_left(deadline).min(ADMIN_TIMEOUT);
+                        match self.send(leader.node, &request, time_limit).await {
+                            Ok(AdminResult::Done(_)) => continue,
+                            Ok(AdminResult::Refused { message, .. }) => {
+                                let since = first_refusal.get_or_insert_with(TokioInstant::now);
+                                self.check_refusal(&request, &message, since.elapsed())?;
+                                message
+                            }
+                            Ok(AdminResult::Unknown(why)) => {
+                                delay = RETRY_DELAY;
+                                why
+                            }
+                            Err(ControlError::Refused(denial)) => Err(Refusal::OfNode(denial))?,
+                            Err(error) => error.to_string(),
+                        }
+                    }
+                };
                 on_delay(&missing);
-                tokio::time::sleep(POLL_INTERVAL).await;
-                continue;
             }
-            match self.send(view.node, &goal.request(), attempt_timeout(deadline)).await {
-                Ok(AdminResult::Done(_)) => {}
-                Ok(AdminResult::Refused { message, .. }) => {
-                    let lasted = first_refusal.get_or_insert_with(TokioInstant::now).elapsed();
-                    self.check_refusal(goal, &view, &message, lasted)?;
-                    missing = message;
-                    on_delay(&missing);
-                    tokio::time::sleep(RETRY_DELAY.min(time_left(deadline))).await;
-                }
-                Ok(AdminResult::Unknown(why)) => {
-                    missing = format!(
-                        "node {}, the leader, has not finished the change: {why}",
-                        view.node
-                    );
-                }
-                Err(ControlError::Refused(denial)) => return Err(Refusal::passed(denial).into()),
-                Err(error) => {
-                    missing = error.to_string();
-                    tokio::time::sleep(POLL_INTERVAL).await;
-                }
-            }
+            let has_new_leader = || self.leadership.current() != known_leader;
+            self.cluster.updates.wait_until(delay.min(time_left(deadline)), has_new_leader).await;
         }
+        Err(GoalError::Unfinished(missing))
     }
 
-    /// Fails if the leader will go on refusing `goal` until an operator acts.
+    /// Fails if the leader will go on refusing `request` until an operator acts.
     fn check_refusal(
         &self,
-        goal: &MembershipGoal,
-        leader: &NodeStatus,
+        request: &AdminRequest,
         message: &str,
         lasted: Duration,
-    ) -> Result<(), GoalError> {
-        let runs = |id| matches!(self.nodes.state_of(id), Some(State::Running | State::Starting));
-        let follows = |id| self.nodes.report(id).is_some_and(|it| it.leader == Some(leader.node));
-        let voters = || leader.voters.iter().copied();
-        let cut_off = voters().filter(|id| runs(*id) && !follows(*id));
+    ) -> Result<(), Refusal> {
+        let AdminRequest::ChangeMembership { changes } = request else { return Ok(()) };
         let refused = RefusedChange {
             message,
-            is_addition: matches!(goal, MembershipGoal::Member { .. }),
+            is_addition: matches!(changes[..], [MembershipChange::AddLearner { .. }, ..]),
             lasted,
-            voters: leader.voters.len(),
-            down: voters().filter(|id| !runs(*id)).map(|id| id.to_string()).collect(),
-            cut_off: cut_off.map(|id| id.to_string()).collect(),
-            learners: leader.learners.iter().map(NodeId::to_string).collect(),
+            roster: &self.leadership.status().roster(),
+            name: &|node| node.to_string(),
         };
         let advice = self.cluster.engine.explain_lasting_refusal(&refused);
-        advice.map_or(Ok(()), |advice| Err(Refusal::Passed(advice).into()))
+        advice.map_or(Ok(()), |advice| Err(Refusal::Passed(advice)))
     }
 
     /// Transfers leadership to `to`, or to the most up-to-date follower.
@@ -282,54 +225,25 @@ impl AdminClient {
         }
         let deadline = TokioInstant::now() + timeout;
         let first = self.wait_for_leader(deadline).await?;
-        if to == Some(first.node) {
-            let NodeStatus { node, term, .. } = first;
-            return Ok(LeaderTransfer { from: node, to: node, term, took_millis: 0 });
+        let from = first.node;
+        if to == Some(from) {
+            return Ok(LeaderTransfer { from, to: from, term: first.term, took_millis: 0 });
         }
         self.check_transfer_target(to, &first)?;
         let began = TokioInstant::now();
-        let mut view = first.clone();
-        let mut missing = String::new();
-        loop {
-            let response = self
-                .send(view.node, &AdminRequest::Transfer { to }, attempt_timeout(deadline))
-                .await;
-            let refused = match response {
-                Ok(AdminResult::Done(_)) => false,
-                Ok(AdminResult::Unknown(why)) => {
-                    missing = why;
-                    false
-                }
-                Ok(AdminResult::Refused { message, .. }) => {
-                    missing = message;
-                    true
-                }
-                Err(ControlError::Refused(denial)) => return Err(Refusal::passed(denial).into()),
-                Err(error) => {
-                    missing = error.to_string();
-                    true
-                }
-            };
-            // After a refusal, the leader may still have changed. Otherwise a change is imminent.
-            let time_limit = if refused { RETRY_DELAY } else { STATUS_TIMEOUT };
-            let next =
-                self.next_leader(&view, deadline.min(TokioInstant::now() + time_limit)).await;
-            if let Some(next) = next {
-                if to.is_none_or(|to| to == next.node) {
-                    return Ok(self.record_transfer(first.node, &next, began.elapsed()));
-                }
-                view = next;
-            }
-            if TokioInstant::now() >= deadline {
-                let whom = to.map_or_else(|| "another node".to_owned(), |to| format!("node {to}"));
-                let why = format!("node {} still leads instead of {whom}: {missing}", view.node);
-                return Err(GoalError::Unfinished(why));
-            }
-            view = self.wait_for_leader(deadline).await?;
-            if to == Some(view.node) {
-                return Ok(self.record_transfer(first.node, &view, began.elapsed()));
-            }
-        }
+        let next = async |leader: &NodeStatus| {
+            let is_done = to.map_or(leader.node != from, |to| leader.node == to);
+            if is_done { Step::Done } else { Step::Send(AdminRequest::Transfer { to }) }
+        };
+        let whom = to.map_or_else(|| "another node".to_owned(), |to| format!("node {to}"));
+        let leader = self.pursue(deadline, next, |_| {}).await;
+        let leader = leader.map_err(|error| error.during(&format!("{whom} does not lead yet")))?;
+        let took_millis = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
+        self.leadership.record_leader_status(&leader);
+        let transfer = LeaderTransfer { from, to: leader.node, term: leader.term, took_millis };
+        let event = ClusterEvent::LeadershipTransferred(&transfer);
+        self.cluster.record_event(Some(leader.node), event);
+        Ok(transfer)
     }
 
     /// Checks whether `to` could take over from `leader`.
@@ -350,32 +264,6 @@ impl AdminClient {
             State::Running => Ok(()),
             state => refuse(Refusal::CannotLead { node: to, state }),
         }
-    }
-
-    /// Waits for a leader of a later term than that of `before`.
-    async fn next_leader(&self, before: &NodeStatus, deadline: TokioInstant) -> Option<NodeStatus> {
-        loop {
-            for voter in &before.voters {
-                match self.fetch_status(*voter, STATUS_TIMEOUT).await {
-                    Ok(now) if now.role == Role::Leader && now.term > before.term => {
-                        return Some(now);
-                    }
-                    _ => {}
-                }
-            }
-            if TokioInstant::now() >= deadline {
-                return None;
-            }
-            tokio::time::sleep(FAST_POLL_INTERVAL).await;
-        }
-    }
-
-    fn record_transfer(&self, from: NodeId, to: &NodeStatus, took: Duration) -> LeaderTransfer {
-        let took_millis = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
-        self.leadership.record_leader_status(to);
-        let transfer = LeaderTransfer { from, to: to.node, term: to.term, took_millis };
-        self.cluster.record_event(Some(to.node), ClusterEvent::LeadershipTransferred(&transfer));
-        transfer
     }
 
     /// Takes snapshots on one node after the other, so that never all nodes are busy with it. The
@@ -421,27 +309,5 @@ impl AdminClient {
         }
         taken.sort_by_key(|result| result.node);
         Ok(taken)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::tests::leader;
-
-    #[test]
-    fn a_goal_holds_only_once_the_change_is_over() {
-        let node = NodeId(4);
-        let member = MembershipGoal::Member { node, address: "unix:/4".parse().unwrap() };
-        let (voter, gone) = (MembershipGoal::Voter { node }, MembershipGoal::Gone { node });
-        let learns = leader(&[1, 2, 3], &[4], &[]);
-        assert_eq!([&member, &voter, &gone].map(|it| it.holds(&learns)), [true, false, false]);
-        let joint = leader(&[1, 2, 3, 4], &[], &[1, 2, 3]);
-        assert_eq!([&member, &voter, &gone].map(|it| it.holds(&joint)), [false; 3]);
-        let votes = leader(&[1, 2, 3, 4], &[], &[]);
-        assert_eq!([&member, &voter, &gone].map(|it| it.holds(&votes)), [true, true, false]);
-        let leaving = leader(&[1, 2, 3], &[], &[1, 2, 3, 4]);
-        assert!(!gone.holds(&leaving));
-        assert!(gone.holds(&leader(&[1, 2, 3], &[], &[])));
     }
 }

@@ -109,6 +109,7 @@ impl Supervisor {
             leadership: leadership.clone(),
             admin: admin.clone(),
             lock,
+            committed: RefCell::default(),
         });
         let monitoring = Monitoring::new(cluster.clone(), &cluster.directory, &cluster.updates);
         Rc::new(Supervisor {

@@ -4,4 +4,4 @@
 
 pub use kvraft_engine::{Engine, EngineSettings, Feature, Unsupported, of, of_status};
 
-pub(crate) use kvraft_engine::{Driver, JoinOrder, RefusedChange, driver_of, node_processes};
+pub(crate) use kvraft_engine::{Driver, RefusedChange, driver_of, node_processes};

@@ -17,7 +17,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::PathBuf;
 
-pub(crate) use self::cluster_event::{ClientFaultEnd, ClusterEvent, FaultEnd, Removal};
+pub(crate) use self::cluster_event::{ClientFaultEnd, ClusterEvent, FaultEnd};
 use kvraft_config::ClusterDirectory;
 use kvraft_control::Event;
 use kvraft_types::NodeId;

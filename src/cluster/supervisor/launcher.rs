@@ -246,8 +246,7 @@ impl Launcher {
 
     /// Treats the exit of a node that is being removed as a stop.
     fn expect_exit_if_leaving(&self, id: NodeId) {
-        let intent = self.cluster.state().nodes.get(&id).map(|record| record.intent);
-        if intent == Some(MembershipIntent::Leaving) {
+        if self.nodes.standing(id) == MembershipIntent::Leaving {
             let grace = self.cluster.config().supervisor.stop_grace();
             self.nodes
                 .transition(id, |node, now| node.act(now, Action::Stop, grace).unwrap_or_default());

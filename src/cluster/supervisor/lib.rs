@@ -58,7 +58,6 @@ pub mod poll_interval;
 mod process_faults;
 mod progress;
 mod protection;
-mod quorum_loss;
 pub mod recover;
 mod refusal;
 mod relay_process;

@@ -1,73 +1,73 @@
-//! Adding nodes to a running cluster, and removing them.
+//! The operator's requests to add, promote and remove nodes.
 //!
-//! Adding a member takes several steps in two places. The supervisor assigns an id, a directory and
-//! ports and starts a process; the log then gets two changes of the configuration. The supervisor,
-//! the leader or the client may fail at any point. An unfinished change must be visible, and
-//! repeating the request must not repeat finished steps.
+//! A change takes steps in two places: the supervisor has the node's directory, ports and process,
+//! and the log has its membership. The supervisor, the leader or the client may fail at any point.
 //!
 //! # Design
 //!
-//! - The supervisor records the intended membership first ([`MembershipIntent`]) and then carries
-//!   it out. The actual membership is in the log. The status shows both. A repeated request skips
-//!   the steps that are already done.
+//! - Only the log says who the members are. A request asks the leader for a change, and waits. If
+//!   it gives up, the supervisor still [follows](convergence) whatever the log decides.
+//! - A repeated request skips the steps that are already done.
 //! - Ids are never reused. A node that failed to join keeps its id, and so does a removed node.
 //!   Only a node that never ran, because the cluster refused to add it, is forgotten.
-//! - A node joins as a learner with an empty log, so it does not affect the quorum. It gets a vote
-//!   once it has caught up; the core refuses to promote it earlier.
+//! - A node joins as a learner, so it does not affect the quorum. It starts as a member, and gets a
+//!   vote once it has caught up.
 //! - A removed node keeps running until the change is committed, because its vote may be needed for
 //!   that.
-//! - A removal is refused if the remaining voters would have no majority that runs and is
-//!   connected. It could not be committed, and the cluster would be stuck.
+//! - The leader refuses a change that the voters could not commit. The supervisor checks a removal
+//!   too, because it knows of faults and full disks, and etcd counts every member that it hears.
 
-mod retirement;
+mod convergence;
 
+use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
+use tokio::sync::{Mutex, MutexGuard};
 use tokio::time::Instant as TokioInstant;
 
-use super::admin_client::{AdminClient, GoalError, MembershipGoal, time_left};
+use super::admin_client::{AdminClient, GoalError, Step, time_left};
 use super::cluster::Cluster;
-use super::engine::JoinOrder;
-use super::events::{ClusterEvent, Removal};
+use super::events::ClusterEvent;
 use super::launch::assign_chosen_ports;
 use super::leadership::Leadership;
 use super::node_actions::START_TIMEOUT;
 use super::nodes::{Nodes, SupervisedNode};
-use super::quorum_loss::Availability;
 use super::refusal::Refusal;
 use super::tls::ClusterTls;
 use kvraft_config::MAX_NODES;
+use kvraft_consensus::MembershipChange::{self, AddLearner, Promote, Remove};
+use kvraft_consensus::roster::{Absence, Change, MemberRole};
 use kvraft_control::{MembershipIntent, NodeStatus, State};
+use kvraft_protocol::AdminRequest;
 use kvraft_types::NodeId;
 
 /// Maximum time for a leader that is being removed to transfer its leadership.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Interval between checks of a node's progress.
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
-
-/// Progress message of a node. It is cleared when this is dropped.
-struct ProgressMessage<'a> {
+/// Request in progress for one node. The status shows it until this is dropped.
+struct Request<'a> {
     nodes: &'a Nodes,
     node: NodeId,
+    deadline: TokioInstant,
 }
 
-impl ProgressMessage<'_> {
-    fn report(&self, what: impl Into<String>) {
-        self.set(Some(what.into()));
-    }
-
-    fn set(&self, what: Option<String>) {
-        self.nodes.update(self.node, |node| node.progress = what);
+impl Request<'_> {
+    fn report(&self, progress: &str) {
+        self.nodes.update(self.node, |node| node.progress = Some(progress.to_owned()));
         self.nodes.cluster.updates.notify();
     }
 }
 
-impl Drop for ProgressMessage<'_> {
+impl Drop for Request<'_> {
     fn drop(&mut self) {
-        self.set(None);
+        self.nodes.update(self.node, |node| (node.progress, node.is_leaving) = (None, false));
+        self.nodes.cluster.updates.notify();
     }
+}
+
+fn send(changes: Vec<MembershipChange>) -> Step {
+    Step::Send(AdminRequest::ChangeMembership { changes })
 }
 
 pub struct Membership {
@@ -77,193 +77,131 @@ pub struct Membership {
     pub leadership: Rc<Leadership>,
     pub admin: Rc<AdminClient>,
     /// Changes run one at a time.
-    pub lock: tokio::sync::Mutex<()>,
+    pub lock: Mutex<()>,
+    /// Latest status of a leader whose members are known to be committed.
+    pub committed: RefCell<Option<NodeStatus>>,
 }
 
 impl Membership {
     /// Waits until no other membership change is under way.
-    async fn lock_membership(
-        &self,
-        deadline: TokioInstant,
-    ) -> Result<tokio::sync::MutexGuard<'_, ()>, GoalError> {
+    async fn take_turn(&self, deadline: TokioInstant) -> Result<MutexGuard<'_, ()>, Refusal> {
         if !self.cluster.config().consensus.capabilities().membership_changes {
-            return Err(Refusal::FixedMembers.into());
+            return Err(Refusal::FixedMembers);
         }
         let turn = tokio::time::timeout_at(deadline, self.lock.lock()).await;
-        turn.map_err(|_| Refusal::ChangeInProgress.into())
+        self.cluster.check_up()?;
+        turn.map_err(|_| Refusal::ChangeInProgress)
     }
 
     /// Adds a new node, or finishes adding `node`. Returns its id.
     pub async fn member_add(
-        self: &Rc<Self>,
+        &self,
         node: Option<NodeId>,
         learner: bool,
         timeout: Duration,
     ) -> Result<NodeId, GoalError> {
         self.refuse_if_remote()?;
         let deadline = TokioInstant::now() + timeout;
-        let _guard = self.lock_membership(deadline).await?;
-        self.cluster.check_up()?;
-        let id = match node {
-            Some(id) => self.check_joining(id)?,
-            None => self.find_or_create_joining_node(deadline).await?,
+        let _turn = self.take_turn(deadline).await?;
+        let joins = |id: &NodeId| self.nodes.standing(*id) == MembershipIntent::Joining;
+        let id = match node.or_else(|| self.nodes.ids().into_iter().find(joins)) {
+            Some(id) if self.nodes.state_of(id).is_none() => Err(self.cluster.no_such_node(id))?,
+            Some(id) => id,
+            None => self.create_node(deadline).await?,
         };
-        let progress = ProgressMessage { nodes: &self.nodes, node: id };
-        let order = self.cluster.engine.join_order();
-        if order == JoinOrder::AddFirst {
-            // Until the node runs, the others know it by this file.
-            let (config, directory) = (self.cluster.config(), &self.cluster.directory);
-            let written = self.cluster.state().write_node_config(&config, directory, id);
-            written.map_err(Refusal::passed)?;
-        } else {
-            self.start_joining_node(id, deadline, &progress).await?;
+        match self.nodes.standing(id) {
+            MembershipIntent::Leaving => return Err(Refusal::BeingRemoved(id).into()),
+            MembershipIntent::Member if learner => return Err(Refusal::AlreadyAdded(id).into()),
+            _ => {}
         }
-        let address = self.cluster.state().nodes.get(&id).map(|record| record.peer.clone());
-        let address = address.ok_or_else(|| GoalError::Refused(self.cluster.no_such_node(id)))?;
-        progress.report("is being added as a learner");
-        let goal = MembershipGoal::Member { node: id, address };
-        let added = self.admin.reach_goal(&goal, deadline, |it| progress.report(it)).await;
-        if self.is_refused(&added) && order == JoinOrder::AddFirst {
-            self.discard(id).await?;
-        }
-        let view = added?;
-        if order == JoinOrder::AddFirst {
-            self.start_joining_node(id, deadline, &progress).await?;
-        }
-        if !view.voters.contains(&id) {
-            self.cluster.record_event(Some(id), ClusterEvent::LearnerAdded);
-            self.wait_until_caught_up(&view, id, deadline, &progress).await?;
-            if !learner {
-                self.promote(id, deadline, &progress).await?;
-            }
-        }
-        self.set_membership_intent(id, MembershipIntent::Member).await;
+        let role = if learner { MemberRole::Learner } else { MemberRole::Voter };
+        self.nodes.update(id, |node| node.joins_as = Some(role));
+        let request = Request { nodes: &self.nodes, node: id, deadline };
+        let leader = self.add_to_log(&request, role).await?;
+        self.start(&request).await?;
+        self.catch_up(&request, &leader, role).await?;
         Ok(id)
     }
 
     /// Promotes a learner to a voter.
-    pub async fn member_promote(
-        self: &Rc<Self>,
-        id: NodeId,
-        timeout: Duration,
-    ) -> Result<(), GoalError> {
+    pub async fn member_promote(&self, id: NodeId, timeout: Duration) -> Result<(), GoalError> {
         self.refuse_if_remote()?;
         let deadline = TokioInstant::now() + timeout;
-        let _guard = self.lock_membership(deadline).await?;
-        self.cluster.check_up()?;
-        if self.nodes.state_of(id).is_none() {
-            return Err(GoalError::Refused(self.cluster.no_such_node(id)));
+        let _turn = self.take_turn(deadline).await?;
+        if !self.exists(id) {
+            return Err(self.cluster.no_such_node(id).into());
         }
-        let view = self.admin.wait_for_leader(deadline).await?;
-        if view.voters.contains(&id) && view.outgoing.is_empty() {
+        let leader = self.admin.wait_for_leader(deadline).await?;
+        if leader.voters.contains(&id) && leader.outgoing.is_empty() {
             return Err(Refusal::AlreadyVoter(id).into());
         }
-        if !view.is_member(id) {
+        if !leader.is_member(id) {
             return Err(Refusal::NotYetMember(id).into());
         }
-        let progress = ProgressMessage { nodes: &self.nodes, node: id };
-        self.wait_until_caught_up(&view, id, deadline, &progress).await?;
-        self.promote(id, deadline, &progress).await?;
-        self.set_membership_intent(id, MembershipIntent::Member).await;
-        Ok(())
-    }
-
-    async fn promote(
-        self: &Rc<Self>,
-        id: NodeId,
-        deadline: TokioInstant,
-        progress: &ProgressMessage<'_>,
-    ) -> Result<(), GoalError> {
-        progress.report("is being promoted to a voter");
-        self.admin
-            .reach_goal(&MembershipGoal::Voter { node: id }, deadline, |it| progress.report(it))
-            .await?;
-        self.cluster.record_event(Some(id), ClusterEvent::MemberPromoted);
-        Ok(())
+        let request = Request { nodes: &self.nodes, node: id, deadline };
+        self.catch_up(&request, &leader, MemberRole::Voter).await
     }
 
     /// Removes a node and stops its process. `purge` deletes its data too.
     pub async fn member_remove(
-        self: &Rc<Self>,
+        &self,
         id: NodeId,
         purge: bool,
         timeout: Duration,
     ) -> Result<(), GoalError> {
         let deadline = TokioInstant::now() + timeout;
-        let _guard = self.lock_membership(deadline).await?;
-        self.cluster.check_up()?;
-        if self.nodes.state_of(id).is_none() {
-            return self.purge_retired(id, purge).await;
+        let _turn = self.take_turn(deadline).await?;
+        if self.exists(id) {
+            self.remove(&Request { nodes: &self.nodes, node: id, deadline }).await?;
+        } else if !self.cluster.state().nodes.contains_key(&id) {
+            return Err(self.cluster.no_such_node(id).into());
         }
-        let view = self.admin.wait_for_leader(deadline).await?;
-        self.check_quorum_without(id, &view)?;
-        let intent_before = self.intent(id);
-        self.set_membership_intent(id, MembershipIntent::Leaving).await;
-        let progress = ProgressMessage { nodes: &self.nodes, node: id };
-        if view.node == id {
-            progress.report("is transferring its leadership");
-            // If the transfer fails, the cluster is without a leader for one election timeout. That
-            // is acceptable.
-            let time_limit = TRANSFER_TIMEOUT.min(time_left(deadline));
-            let _ = self.admin.transfer(None, time_limit).await;
+        if purge && self.cluster.remote.is_none() {
+            self.purge_data(id).await?;
         }
-        progress.report("is being removed");
-        let goal = MembershipGoal::Gone { node: id };
-        let removed = self.admin.reach_goal(&goal, deadline, |it| progress.report(it)).await;
-        if let Some(intent) = intent_before.filter(|_| self.is_refused(&removed)) {
-            self.set_membership_intent(id, intent).await;
-        }
-        removed?;
-        if self.cluster.remote.is_some() {
-            return Ok(());
-        }
-        progress.report("is stopping");
-        self.retire(id).await?;
-        if purge {
-            self.purge_data(id)?;
-        }
-        let removal = if purge { Removal::WithData } else { Removal::KeepingData };
-        self.cluster.record_event(Some(id), ClusterEvent::MemberRemoved(removal));
-        self.cluster.wait_until_saved().await;
         Ok(())
     }
 
-    /// True if the leader has refused a change. One that ends with the cluster may have happened.
-    fn is_refused(&self, result: &Result<NodeStatus, GoalError>) -> bool {
-        matches!(result, Err(GoalError::Refused(_))) && self.cluster.check_up().is_ok()
+    /// True if `id` is a node of this supervisor, or a member that somebody else runs.
+    fn exists(&self, id: NodeId) -> bool {
+        self.nodes.state_of(id).is_some() || self.nodes.members.borrow().is_member(id)
     }
 
-    /// Checks that `id` is a node that has not finished joining.
-    fn check_joining(&self, id: NodeId) -> Result<NodeId, GoalError> {
-        Err(GoalError::Refused(match self.intent(id) {
-            Some(MembershipIntent::Joining) => return Ok(id),
-            Some(MembershipIntent::Leaving) => Refusal::BeingRemoved(id),
-            Some(MembershipIntent::Member) => Refusal::AlreadyAdded(id),
-            None => self.cluster.no_such_node(id),
-        }))
+    /// Takes the steps that `next` chooses, until the leader has committed members for which none
+    /// is left. `activity` continues "node 3".
+    async fn reach(
+        &self,
+        request: &Request<'_>,
+        activity: &str,
+        next: impl Fn(&NodeStatus) -> Step,
+    ) -> Result<NodeStatus, GoalError> {
+        request.report(activity);
+        let step = async |leader: &NodeStatus| match next(leader) {
+            _ if !leader.outgoing.is_empty() => Step::Wait("the voters are changing".to_owned()),
+            Step::Done if !self.admin.wait_for_commit(leader, request.deadline).await => {
+                Step::Wait(format!("node {}, the leader, has not committed that", leader.node))
+            }
+            step => step,
+        };
+        let on_delay = |why: &str| request.report(&format!("{activity}: {why}"));
+        let leader = self.admin.pursue(request.deadline, step, on_delay).await;
+        let what = format!("node {} {activity}", request.node);
+        let leader = leader.map_err(|error| error.during(&what))?;
+        self.record_committed(&leader);
+        Ok(leader)
     }
 
-    /// Returns a node that has not finished joining, or creates a new one.
-    async fn find_or_create_joining_node(
-        self: &Rc<Self>,
-        deadline: TokioInstant,
-    ) -> Result<NodeId, GoalError> {
-        let joins = |id: &NodeId| self.intent(*id) == Some(MembershipIntent::Joining);
-        if let Some(id) = self.nodes.ids().into_iter().find(joins) {
-            return Ok(id);
-        }
+    /// Creates the record of a new node.
+    async fn create_node(&self, deadline: TokioInstant) -> Result<NodeId, GoalError> {
         if self.nodes.table.borrow().len() >= MAX_NODES as usize {
             return Err(Refusal::TooManyNodes { limit: MAX_NODES }.into());
         }
         // Without a leader, the node could not join, so nothing is created.
-        let view = self
-            .admin
-            .wait_for_leader(deadline.min(TokioInstant::now() + self.leadership.timeout()))
-            .await?;
-        // Clients of the etcd API can add members too. The supervisor's records do not contain
-        // those.
-        let members = [&view.voters, &view.learners, &view.outgoing].into_iter().flatten();
-        let above = members.copied().max().unwrap_or_default().max(view.last_member);
+        let deadline = deadline.min(TokioInstant::now() + self.leadership.timeout());
+        let leader = self.admin.wait_for_leader(deadline).await?;
+        // Clients of the etcd API can add members too, of which the supervisor has no record.
+        let members = leader.configuration().members();
+        let above = members.last().copied().unwrap_or_default().max(leader.last_member);
 
         // A refusal must not use up the id.
         let mut state = self.cluster.state().clone();
@@ -275,102 +213,122 @@ impl Membership {
         self.cluster.record_event(Some(id), ClusterEvent::MemberJoining);
         // From here on the id is taken, even if the next steps fail.
         self.cluster.wait_until_saved().await;
-        self.cluster.directory.node(id).create().map_err(Refusal::passed)?;
-
         Ok(id)
     }
 
-    /// Starts a node that joins, and waits until it responds.
-    async fn start_joining_node(
-        self: &Rc<Self>,
-        id: NodeId,
-        deadline: TokioInstant,
-        progress: &ProgressMessage<'_>,
-    ) -> Result<(), GoalError> {
-        progress.report("is starting");
+    /// Makes a node a learner, which is to get `role`. Returns the status of the leader.
+    async fn add_to_log(
+        &self,
+        request: &Request<'_>,
+        role: MemberRole,
+    ) -> Result<NodeStatus, GoalError> {
+        let node = request.node;
+        let directory = &self.cluster.directory;
+        directory.node(node).create().map_err(Refusal::passed)?;
+        // Until the node runs, the members of an etcd know it by this file.
+        let written =
+            self.cluster.state().write_node_config(&self.cluster.config(), directory, node);
+        written.map_err(Refusal::passed)?;
+        let record = self.cluster.state().nodes[&node].clone();
+        let mut changes = vec![AddLearner { node, address: record.peer.to_string() }];
+        changes.extend((role == MemberRole::Voter).then_some(Promote { node }));
+        let next = |leader: &NodeStatus| {
+            if leader.is_member(node) { Step::Done } else { send(changes.clone()) }
+        };
+        let added = self.reach(request, "is being added as a learner", next).await;
+        // A request that ends with the cluster may have had an effect.
+        let is_refused =
+            matches!(added, Err(GoalError::Refused(_))) && self.cluster.check_up().is_ok();
+        if is_refused && !record.initialised {
+            self.discard(node).await?;
+        }
+        added
+    }
 
-        self.cluster.directory.node(id).create().map_err(Refusal::passed)?;
+    /// Starts a new member, and waits until it responds.
+    async fn start(&self, request: &Request<'_>) -> Result<(), GoalError> {
+        let id = request.node;
+        request.report("is starting");
         let state = || self.nodes.state_of(id);
         if !state().is_some_and(State::is_alive) {
             self.nodes.transition(id, |node, _| node.up());
         }
-        let settled = || matches!(state(), Some(State::Running | State::CrashLooping) | None);
-        let time_limit = START_TIMEOUT.min(time_left(deadline));
-        self.cluster.updates.wait_until(time_limit, settled).await;
-        // A node that starts as a member refuses clients until it has announced itself. etcd
-        // retries that only after seconds.
-        let is_member = self.cluster.engine.join_order() == JoinOrder::AddFirst;
-        let serves = || !is_member || self.nodes.report(id).is_some_and(|it| it.ready);
-        self.cluster
-            .updates
-            .wait_until(time_left(deadline), || serves() || state() != Some(State::Running))
-            .await;
+        let is_settled = || matches!(state(), Some(State::Running | State::CrashLooping) | None);
+        let time_limit = START_TIMEOUT.min(time_left(request.deadline));
+        self.cluster.updates.wait_until(time_limit, is_settled).await;
         match state() {
-            Some(State::Running) if serves() => Ok(()),
-            Some(State::Running) => Err(GoalError::Unfinished(format!("node {id} is not ready"))),
+            Some(State::Running) => Ok(()),
             _ => Err(GoalError::Unfinished(format!("node {id} is {}", self.nodes.describe(id)))),
         }
     }
 
-    fn intent(&self, id: NodeId) -> Option<MembershipIntent> {
-        Some(self.cluster.state().nodes.get(&id).filter(|it| it.retired.is_none())?.intent)
-    }
-
-    /// Waits until `id` has every entry that the leader had in `view`.
-    async fn wait_until_caught_up(
+    /// Waits until a learner serves clients and has the entries of `first`, and gives it `role`.
+    async fn catch_up(
         &self,
-        view: &NodeStatus,
-        id: NodeId,
-        deadline: TokioInstant,
-        progress: &ProgressMessage<'_>,
+        request: &Request<'_>,
+        first: &NodeStatus,
+        role: MemberRole,
     ) -> Result<(), GoalError> {
-        let target = view.last_index;
-        let mut missing = format!("node {id} has not caught up");
-        loop {
-            if let Some(now) = self.admin.leader_status().await
-                && let Some(peer) = now.peers.iter().find(|peer| peer.node == id)
-            {
-                if peer.match_index >= target {
-                    self.leadership.record_leader_status(&now);
-                    return Ok(());
-                }
-                let (has, of) = (peer.match_index, now.last_index);
-                progress.report(format!("is catching up: {has} of {of} entries ({})", peer.state));
-                missing = format!("node {id} has caught up with {has} of {of} entries");
+        let node = request.node;
+        let next = |leader: &NodeStatus| {
+            let peer = leader.peers.iter().find(|peer| peer.node == node);
+            let matched = peer.map(|peer| peer.match_index).unwrap_or_default();
+            if leader.node != node && matched < first.last_index {
+                Step::Wait(format!("it has {matched} of {} entries", leader.last_index))
+            } else if self.nodes.report(node).is_some_and(|report| !report.ready) {
+                Step::Wait("it is not ready".to_owned())
+            } else if role == MemberRole::Voter && !leader.voters.contains(&node) {
+                send(vec![Promote { node }])
+            } else {
+                Step::Done
             }
-            if TokioInstant::now() >= deadline {
-                return Err(GoalError::Unfinished(missing));
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
+        };
+        self.reach(request, "is catching up", next).await?;
+        self.nodes.update(node, |node| node.joins_as = None);
+        Ok(())
     }
 
-    /// Checks that the other voters have a majority without `id` that runs and is connected.
-    fn check_quorum_without(&self, id: NodeId, view: &NodeStatus) -> Result<(), GoalError> {
-        let rest: Vec<NodeId> = view.voters.iter().copied().filter(|it| *it != id).collect();
-        if rest.is_empty() {
-            return Err(Refusal::LastVoter(id).into());
+    async fn remove(&self, request: &Request<'_>) -> Result<(), GoalError> {
+        let node = request.node;
+        let leader = self.admin.wait_for_leader(request.deadline).await?;
+        self.check_quorum_without(node, &leader)?;
+        self.nodes.update(node, |node| node.is_leaving = true);
+        if leader.node == node {
+            request.report("is transferring its leadership");
+            // If the transfer fails, the cluster is without a leader for one election timeout. That
+            // is acceptable.
+            let time_limit = TRANSFER_TIMEOUT.min(time_left(request.deadline));
+            let _ = self.admin.transfer(None, time_limit).await;
         }
-        if Availability::of(&self.leadership).with_voters(&rest).has_quorum() {
+        let next = |leader: &NodeStatus| {
+            if leader.is_member(node) { send(vec![Remove { node }]) } else { Step::Done }
+        };
+        self.reach(request, "is being removed", next).await?;
+        if self.cluster.remote.is_none() && self.nodes.state_of(node).is_some() {
+            request.report("is stopping");
+            self.retire(node, ClusterEvent::MemberRemoved).await?;
+        }
+        Ok(())
+    }
+
+    /// Checks that the voters that count can commit the removal of `node`.
+    fn check_quorum_without(&self, node: NodeId, leader: &NodeStatus) -> Result<(), Refusal> {
+        if leader.voters == [node] {
+            return Err(Refusal::LastVoter(node));
+        }
+        // The leader knows better whether a member has caught up in the meantime.
+        let roster = self.leadership.status().roster().after_return(Absence::is_passing);
+        if !leader.voters.contains(&node) || roster.survives([Change::Remove(node)]) {
             return Ok(());
         }
-        let voters = rest.len();
-        let is_down = |id: &NodeId| self.nodes.state_of(*id) != Some(State::Running);
-        let down: Vec<NodeId> = rest.into_iter().filter(is_down).collect();
-        if self.cluster.config().fault_model().is_quorum(voters - down.len(), voters) {
-            return Err(Refusal::RestCutOff { node: id, voters }.into());
+        if roster.after_return(|_| true).survives([Change::Remove(node)]) {
+            return Err(Refusal::RestAbsent(roster.absent_voters().copied().collect()));
         }
-        Err(Refusal::RestDown { node: id, voters, down }.into())
-    }
-
-    /// Records the intended membership of a node.
-    async fn set_membership_intent(&self, id: NodeId, intent: MembershipIntent) {
-        self.cluster.update_record(id, |record| record.intent = intent);
-        self.cluster.save().await;
+        Err(Refusal::RestCutOff { node, voters: leader.voters.len() - 1 })
     }
 
     /// Refuses to add or promote a member on other machines.
-    pub fn refuse_if_remote(&self) -> Result<(), GoalError> {
-        self.cluster.remote.as_ref().map_or(Ok(()), |_| Err(Refusal::RemoteJoin.into()))
+    fn refuse_if_remote(&self) -> Result<(), Refusal> {
+        self.cluster.remote.as_ref().map_or(Ok(()), |_| Err(Refusal::RemoteJoin))
     }
 }

@@ -15,8 +15,9 @@ use crate::cluster::Cluster;
 use crate::events::ClusterEvent;
 use crate::state::NodeRecord;
 use kvraft_config::ClusterConfig;
+use kvraft_consensus::roster::MemberRole;
 use kvraft_consensus::speed::Handover;
-use kvraft_control::{NodeStatus, State};
+use kvraft_control::{MembershipIntent, NodeStatus, Role, State};
 use kvraft_health::{Condition, ElectionTimeout};
 use kvraft_process::lifecycle::{Lifecycle, LifecycleAction, StartReason};
 use kvraft_process::{Notifier, Process};
@@ -44,6 +45,10 @@ pub(super) struct SupervisedNode {
     pub start: u64,
     /// Progress of a membership change that is under way.
     pub progress: Option<String>,
+    /// Role that this supervisor was asked to give the node, until it has that and is ready.
+    pub joins_as: Option<MemberRole>,
+    /// True while a request to remove the node is in progress.
+    pub is_leaving: bool,
 }
 
 impl SupervisedNode {
@@ -66,6 +71,8 @@ impl SupervisedNode {
             starting: Rc::default(),
             start: 0,
             progress: None,
+            joins_as: None,
+            is_leaving: false,
         }
     }
 }
@@ -76,6 +83,8 @@ pub type Start = (NodeId, u64, StartReason);
 pub struct Nodes {
     pub cluster: Rc<Cluster>,
     pub table: RefCell<BTreeMap<NodeId, SupervisedNode>>,
+    /// Report with the most advanced list of members. That list may not be committed.
+    pub members: RefCell<NodeStatus>,
     /// Signals a change of a node's state.
     pub changes: Notifier,
     pub last_change: Cell<Instant>,
@@ -90,8 +99,8 @@ impl Nodes {
             (id, SupervisedNode::of(record, &cluster.config()))
         };
         let table = RefCell::new(cluster.state().live().map(node).collect());
-        let (changes, last_change) = Default::default();
-        Nodes { cluster, table, changes, last_change, starts, origin: TokioInstant::now() }
+        let (members, changes, last_change) = Default::default();
+        Nodes { cluster, table, members, changes, last_change, starts, origin: TokioInstant::now() }
     }
 
     pub fn get(&self, id: NodeId) -> Option<Ref<'_, SupervisedNode>> {
@@ -149,6 +158,61 @@ impl Nodes {
 
     pub fn reports(&self) -> impl Iterator<Item = Ref<'_, NodeStatus>> {
         self.ids().into_iter().filter_map(|id| self.report(id))
+    }
+
+    /// Records that a node has answered a poll.
+    pub fn record_report(&self, id: NodeId, report: NodeStatus) {
+        self.note_members(&report);
+        self.update(id, |node| {
+            node.last_response = self.now();
+            node.report = Some((report, unix_millis()));
+        });
+        self.transition(id, |node, _| node.answered());
+        self.cluster.updates.notify();
+    }
+
+    /// Takes the members from `report`. Returns false if those of another one are more advanced.
+    pub fn note_members(&self, report: &NodeStatus) -> bool {
+        let mut newest = self.members.borrow_mut();
+        let leads = |of: &NodeStatus| of.role == Role::Leader;
+        let position = |of: &NodeStatus| (of.commit_index, of.term, of.last_index, leads(of));
+        // After a forced recovery of an etcd, the new leader may have committed fewer entries.
+        let is_new_leader = leads(report) && report.term > newest.term;
+        let is_newest =
+            !report.voters.is_empty() && (is_new_leader || position(report) >= position(&newest));
+        if is_newest {
+            newest.clone_from(report);
+        }
+        is_newest
+    }
+
+    /// True if node `id` was a member, and is none according to `report`.
+    pub fn is_removed(&self, id: NodeId, report: &NodeStatus) -> bool {
+        let is_id_used = self.is_founder(id) || id <= report.last_member;
+        !report.is_member(id)
+            && self.cluster.engine.was_member(&self.cluster.directory.node(id), is_id_used)
+    }
+
+    fn is_founder(&self, id: NodeId) -> bool {
+        self.cluster.state().nodes.get(&id).is_some_and(|record| record.founder)
+    }
+
+    /// Returns whether node `id` joins or leaves the members.
+    pub fn standing(&self, id: NodeId) -> MembershipIntent {
+        let members = self.members.borrow();
+        let is_listed = members.voters.contains(&id) || members.learners.contains(&id);
+        match self.get(id) {
+            Some(node) if node.is_leaving => MembershipIntent::Leaving,
+            Some(node) if is_listed && node.joins_as.is_some() => MembershipIntent::Joining,
+            _ if is_listed => MembershipIntent::Member,
+            // Before the first report, only the founders are known to be members.
+            _ if members.voters.is_empty() && self.is_founder(id) => MembershipIntent::Member,
+            _ if members.voters.is_empty() => MembershipIntent::Joining,
+            _ if members.is_member(id) || self.is_removed(id, &members) => {
+                MembershipIntent::Leaving
+            }
+            _ => MembershipIntent::Joining,
+        }
     }
 
     /// Returns the time since the node's last response.

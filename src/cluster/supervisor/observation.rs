@@ -74,7 +74,7 @@ impl Leadership {
         node_state.problem = remote_problem.or(lifecycle.problem().map(str::to_owned));
         node_state.report = node.report.clone().map(|(report, _)| report);
         node_state.report_millis = node.report.as_ref().map(|(_, at)| *at);
-        node_state.intent = record.intent;
+        node_state.intent = self.nodes.standing(id);
         node_state.progress = node.progress.clone();
         let reports: Vec<_> = self.nodes.reports().collect();
         let reports: Vec<_> = reports.iter().map(|report| &**report).collect();

@@ -10,10 +10,11 @@ use crate::consent::LacksConsent;
 use crate::engine::Unsupported;
 use crate::file_damage::DamageError;
 use kvraft_chaos::{FaultId, InvalidFault, NodeFault};
+use kvraft_consensus::roster::Member;
 use kvraft_consensus::{FaultModel, Lie};
 use kvraft_control::{ControlRefusal, RefusalKind, State};
 use kvraft_process::lifecycle::ActionError;
-use kvraft_protocol::unsupported;
+use kvraft_protocol::{explain_missing_quorum, unsupported};
 use kvraft_types::NodeId;
 
 const NO_PROCESSES: &str = "kvctl does not manage the processes of a cluster that it reaches \
@@ -33,6 +34,8 @@ pub(crate) enum Refusal {
     /// A node, the relay or the system has refused or failed, in words of its own.
     #[error("{0}")]
     Passed(String),
+    #[error(transparent)]
+    OfNode(#[from] ControlRefusal),
 
     // Nodes and their processes. `known` describes the nodes that exist.
     #[error("there is no node {node}: {known}")]
@@ -140,13 +143,8 @@ pub(crate) enum Refusal {
          heal them first"
     )]
     RestCutOff { node: NodeId, voters: usize },
-    #[error(
-        "without node {node} there would be {voters} voters with only {} running, so no majority: \
-         start or remove node {} first",
-        voters - down.len(),
-        down.iter().map(NodeId::to_string).collect::<Vec<_>>().join(", ")
-    )]
-    RestDown { node: NodeId, voters: usize, down: Vec<NodeId> },
+    #[error("{}", explain_missing_quorum(.0))]
+    RestAbsent(Vec<Member>),
     #[error("node {0} is the only voter")]
     OnlyVoter(NodeId),
     #[error("node {0} has no vote: only a voter can lead")]
@@ -211,6 +209,7 @@ impl Refusal {
         match self {
             Refusal::NoSuchNode { .. } | Refusal::RemovedNode { .. } => RefusalKind::NoSuchNode,
             Refusal::Protected(_) | Refusal::Lasting(_) => RefusalKind::Guarded,
+            Refusal::OfNode(refusal) => refusal.kind,
             _ => RefusalKind::Other,
         }
     }

@@ -168,13 +168,13 @@ pub async fn run(options: Options) -> Result<SupervisorExit, SupervisorError> {
         nodes: nodes.clone(),
         leadership: leadership.clone(),
         distributor: faults.distributor.clone(),
-        membership: membership.clone(),
     });
     bring_up(&launcher, found);
     let mut tasks = tokio::task::JoinSet::new();
     tasks.spawn_local(launcher.run_starts(requested_starts));
     tasks.spawn_local(follow_settings(supervisor.clone(), access));
     tasks.spawn_local(poller.poll_nodes());
+    tasks.spawn_local(membership.clone().converge());
     tasks.spawn_local(console.renew_token(directory.console_token()));
     tasks.spawn_local(tls.clone().renew_certificates());
     tasks.spawn_local(nodes.clone().run_timers());

@@ -18,7 +18,6 @@ use kvraft_config::{
     Address, ClusterConfig, ClusterDirectory, Member, Members, NodeConfig, NodeDirectory, NodeTls,
     TlsMode, Transport, replace_file, rescue_directory, rescued_files,
 };
-use kvraft_control::MembershipIntent;
 use kvraft_monitoring::{MonitoringAddresses, MonitoringSettings};
 use kvraft_process::Identity;
 use kvraft_types::{ClusterId, NodeId};
@@ -77,9 +76,6 @@ pub struct NodeRecord {
     /// True if the cluster was created with this node, false if it was added later.
     #[serde(default = "yes")]
     pub founder: bool,
-    /// Intended membership of the node.
-    #[serde(rename = "standing", default = "member")]
-    pub intent: MembershipIntent,
     /// Set if the node was removed.
     #[serde(default)]
     pub retired: Option<Retirement>,
@@ -103,10 +99,6 @@ pub struct NodeRecord {
 
 fn yes() -> bool {
     true
-}
-
-fn member() -> MembershipIntent {
-    MembershipIntent::Member
 }
 
 /// Removal of a node.
@@ -134,7 +126,6 @@ impl NodeRecord {
         };
         Ok(NodeRecord {
             founder,
-            intent: if founder { MembershipIntent::Member } else { MembershipIntent::Joining },
             retired: None,
             peer,
             client,

@@ -27,10 +27,9 @@ use crate::cluster::Cluster;
 use crate::events::ClusterEvent;
 use crate::fault_distribution::FaultDistributor;
 use crate::leadership::Leadership;
-use crate::membership::Membership;
 use crate::nodes::{Nodes, SupervisedNode};
 use crate::poll_interval;
-use kvraft_control::{NodeClient, NodeStatus, Role, State};
+use kvraft_control::{NodeClient, NodeStatus, State};
 use kvraft_process::Identity;
 use kvraft_text::unix_millis;
 use kvraft_types::NodeId;
@@ -53,7 +52,6 @@ pub struct Poller {
     pub nodes: Rc<Nodes>,
     pub leadership: Rc<Leadership>,
     pub distributor: Rc<FaultDistributor>,
-    pub membership: Rc<Membership>,
 }
 
 impl Poller {
@@ -142,29 +140,13 @@ impl Poller {
         status: NodeStatus,
         asked_in: State,
     ) {
-        let now = self.nodes.now();
-        let leads = (status.role == Role::Leader).then(|| status.clone());
-        let is_current = {
-            let mut table = self.nodes.table.borrow_mut();
-            let Some(node) = table.get_mut(&id) else { return };
-            let same = node.process.as_ref().is_some_and(|process| process.identity == *of);
-            let state = node.lifecycle.state();
-            let is_current = same && (state != State::Paused || asked_in == State::Paused);
-            if is_current {
-                node.last_response = now;
-                node.report = Some((status, unix_millis()));
-            }
-            is_current
-        };
-        if is_current {
-            self.nodes.transition(id, |node, _| node.answered());
+        let is_same_process = self.nodes.process(id).is_some_and(|process| process.identity == *of);
+        let is_paused = self.nodes.state_of(id) == Some(State::Paused);
+        if is_same_process && (!is_paused || asked_in == State::Paused) {
+            self.nodes.record_report(id, status);
             self.record_version(id);
             self.distributor.resend_faults_if_stale(id);
             self.leadership.update_leader();
-            self.cluster.updates.notify();
-            if let Some(leader) = leads {
-                self.membership.detect_removed_nodes(&leader);
-            }
         }
     }
 

@@ -5,9 +5,6 @@
 //! refuses more. Each request has a timeout. If the replica has reported no result a little later
 //! than that, the result is *unknown*. If an operator disconnects, the table forgets the request.
 //! The request continues anyway, because nothing can be recalled from the log.
-//!
-//! The IDs of admin requests have their highest bit set, and those of clients never do. So a
-//! replica that keeps both in one table cannot confuse them.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -26,9 +23,6 @@ const MAX_ADMIN_REQUESTS: usize = 64;
 
 /// Additional time after an admin request's timeout before its result counts as unknown.
 const GRACE: Duration = Duration::from_secs(1);
-
-/// Bit that distinguishes the IDs of admin requests from those of clients.
-const ADMIN_ID_BIT: u64 = 1 << 63;
 
 /// Admin requests in progress.
 #[derive(Debug)]
@@ -67,7 +61,7 @@ impl InFlightAdminRequests {
             return refused("this node has too many admin requests in progress; wait for them");
         }
         self.next.set(self.next.get().wrapping_add(1));
-        let request_id = RequestId(ADMIN_ID_BIT | self.next.get());
+        let request_id = RequestId(self.next.get());
         let (answer, waiting) = oneshot::channel();
         self.waiting.borrow_mut().insert(request_id, answer);
         self.inbox.push(Arrival::Order { ticket: request_id, order, timeout });
@@ -133,7 +127,7 @@ mod tests {
             assert!((&mut first).now_or_never().is_none());
             assert!((&mut second).now_or_never().is_none());
             let (a, b) = (request_id(&inbox), request_id(&inbox));
-            assert!(a != b && a.0 & ADMIN_ID_BIT != 0);
+            assert_ne!(a, b);
             requests.answer(b, AdminResult::Done("b".into()));
             assert_eq!(second.await, AdminResult::Done("b".into()));
             assert!(matches!(first.await, AdminResult::Unknown(_)), "it timed out");

@@ -7,7 +7,7 @@ mod member;
 mod request;
 pub mod witnesses;
 
-pub use admin::{AdminRequest, AdminResult};
+pub use admin::{AdminRequest, AdminResult, explain_missing_quorum, new_voter};
 pub use key_value::KeyValueClient;
 pub use member::{MemberRefusal, MemberRequest, MemberResult};
 pub use request::{Consistency, LeaseRequest, RefusalReason, Request, Response, unsupported};

@@ -21,10 +21,11 @@ use std::time::Duration;
 
 use super::Output;
 use super::context::Context;
-use kvraft_consensus::{Configuration, Consensus, Entry, Input, Refusal};
+use kvraft_consensus::{Configuration, Consensus, Entry, Input, MembershipChange, Refusal};
 use kvraft_kv::Operation;
+use kvraft_kv::version::CLUSTER_INFO_VERSION;
 use kvraft_protocol::{
-    AdminRequest, AdminResult, MemberResult, RefusalReason, Response, unsupported,
+    AdminRequest, AdminResult, MemberResult, RefusalReason, Response, new_voter, unsupported,
 };
 use kvraft_types::{Instant, LogIndex, NodeId, RequestId, Term};
 
@@ -121,41 +122,34 @@ impl AdminRequests {
             cx.outputs.push(Output::OrderDone { ticket: reply_to, result });
             return false;
         }
-        let goal = match &admin {
-            AdminRequest::Transfer { to } => AdminGoal::Transfer { to: *to, term: cx.term },
-            AdminRequest::ChangeMembership { .. } => {
-                AdminGoal::Change { begun: None, enlist: None }
+        let ticket = cx.pending.next_id();
+        let goal = match admin {
+            AdminRequest::Transfer { to } => {
+                cx.inputs.push_back(Input::Transfer { ticket, to });
+                AdminGoal::Transfer { to, term: cx.term }
             }
+            AdminRequest::ChangeMembership { changes } => request_change(cx, ticket, changes),
             AdminRequest::TakeSnapshot => AdminGoal::Snapshot { from: cx.state.index() },
         };
-        let (request_id, deadline) = (cx.pending.next_id(), cx.now + timeout);
+        let waits_for_snapshot = matches!(goal, AdminGoal::Snapshot { .. });
+        let deadline = cx.now + timeout;
         let requester = Requester::Operator;
-        self.pending.insert(request_id, PendingAdmin { reply_to, deadline, goal, requester });
-        match admin {
-            AdminRequest::Transfer { to } => {
-                cx.inputs.push_back(Input::Transfer { ticket: request_id, to })
-            }
-            AdminRequest::ChangeMembership { changes } => {
-                cx.inputs.push_back(Input::ChangeMembership { ticket: request_id, changes });
-            }
-            AdminRequest::TakeSnapshot => return true,
-        }
-        false
+        self.pending.insert(ticket, PendingAdmin { reply_to, deadline, goal, requester });
+        waits_for_snapshot
     }
 
-    /// Registers a change that the core is about to get under `request_id`. Its result answers
-    /// `request`.
+    /// Begins the `changes` of `node` that a client has asked for with the request `reply_to`.
     pub(super) fn change_for_client(
         &mut self,
-        request_id: RequestId,
-        request: RequestId,
-        (node, enlist): (NodeId, bool),
-        deadline: Instant,
+        cx: &mut Context<impl Consensus>,
+        (reply_to, deadline): (RequestId, Instant),
+        node: NodeId,
+        changes: Vec<MembershipChange>,
     ) {
-        let goal = AdminGoal::Change { begun: None, enlist: enlist.then_some(node) };
+        let ticket = cx.pending.next_id();
+        let goal = request_change(cx, ticket, changes);
         let requester = Requester::Client(node);
-        let admin = PendingAdmin { reply_to: request, deadline, goal, requester };
-        self.pending.insert(request_id, admin);
+        self.pending.insert(ticket, PendingAdmin { reply_to, deadline, goal, requester });
     }
 
     /// Hands over the leadership before this replica stops, so that the others need no election.
@@ -356,6 +350,21 @@ impl AdminRequests {
             self.finish(cx, request_id, result);
         }
     }
+}
+
+/// Passes a change of the members to the core.
+fn request_change(
+    cx: &mut Context<impl Consensus>,
+    ticket: RequestId,
+    mut changes: Vec<MembershipChange>,
+) -> AdminGoal {
+    let voter = new_voter(&changes);
+    if voter.is_some() {
+        changes.pop();
+    }
+    cx.inputs.push_back(Input::ChangeMembership { ticket, changes });
+    let enlist = voter.filter(|_| cx.state.version() >= CLUSTER_INFO_VERSION);
+    AdminGoal::Change { begun: None, enlist }
 }
 
 /// Returns the result of an admin request whose deadline has passed.

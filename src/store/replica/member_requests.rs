@@ -129,16 +129,13 @@ impl Membership {
             }
             // Another node may lead and may have changed the membership since, so a quorum must
             // confirm the leadership.
-            Ok(ChangePlan { change: None, .. }) => {
+            Ok(plan) if plan.changes.is_empty() => {
                 cx.pending.advance(request_id, Stage::Confirming);
                 cx.inputs.push_back(Input::Read { ticket: request_id });
             }
-            Ok(ChangePlan { node, change: Some(change), enlist }) => {
+            Ok(ChangePlan { node, changes }) => {
                 cx.pending.advance(request_id, Stage::Proposing);
-                let own = cx.pending.next_id();
-                admin.change_for_client(own, request_id, (node, enlist), deadline);
-                let changes = vec![change];
-                cx.inputs.push_back(Input::ChangeMembership { ticket: own, changes });
+                admin.change_for_client(cx, (request_id, deadline), node, changes);
             }
         }
     }
@@ -216,10 +213,8 @@ struct LeaderView<'a> {
 #[derive(Debug, PartialEq, Eq)]
 struct ChangePlan {
     node: NodeId,
-    /// Change to make; `None` if the requested state is already in effect.
-    change: Option<MembershipChange>,
-    /// True if the member is to become a voter later.
-    enlist: bool,
+    /// Empty if the requested state is already in effect.
+    changes: Vec<MembershipChange>,
 }
 
 impl LeaderView<'_> {
@@ -317,8 +312,9 @@ impl LeaderView<'_> {
         if members.len() >= MAX_MEMBERS {
             return Err(MemberRefusal::TooManyMembers);
         }
-        let change = MembershipChange::AddLearner { node, address: address.to_owned() };
-        Ok(ChangePlan { node, change: Some(change), enlist: !learner })
+        let mut changes = vec![MembershipChange::AddLearner { node, address: address.to_owned() }];
+        changes.extend((!learner).then_some(MembershipChange::Promote { node }));
+        Ok(ChangePlan { node, changes })
     }
 
     fn plan_promotion(&self, node: NodeId) -> Result<ChangePlan, MemberRefusal> {
@@ -352,7 +348,7 @@ impl LeaderView<'_> {
 
 impl ChangePlan {
     fn of(node: NodeId, change: Option<MembershipChange>) -> ChangePlan {
-        ChangePlan { node, change, enlist: false }
+        ChangePlan { node, changes: Vec::from_iter(change) }
     }
 }
 

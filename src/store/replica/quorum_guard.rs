@@ -86,14 +86,3 @@ pub fn check<C: Consensus>(
     }
     Err(Objection::NoQuorum(absent))
 }
-
-/// Tells an operator which voters do not count, and what to do.
-pub fn explain(absent: &[Member]) -> String {
-    let describe = |member: &Member| match member.absence {
-        Some(Absence::Repairing) => format!("node {} is under repair", member.node),
-        Some(Absence::Behind) => format!("node {} has not caught up", member.node),
-        _ => format!("node {} does not answer", member.node),
-    };
-    let reasons = Vec::from_iter(absent.iter().map(describe)).join(", and ");
-    format!("this change would leave no majority, because {reasons}: restore or remove that first")
-}

@@ -12,7 +12,7 @@ use super::latency_samples::MAX_SAMPLES;
 use super::lessor::Lessor;
 use super::member_requests::Membership;
 use super::pending::{Origin, PendingRequest, Stage};
-use super::quorum_guard::{self, Objection};
+use super::quorum_guard::Objection;
 use super::quota::QuotaGuard;
 use super::result_window::ResultWindow;
 use super::start_barrier::StartBarrier;
@@ -22,6 +22,7 @@ use kvraft_kv::AppliedState;
 use kvraft_kv::auth::{EntryResult, Envelope};
 use kvraft_protocol::{
     Consistency, MemberRefusal, MemberRequest, MemberResult, RefusalReason, Request, Response,
+    explain_missing_quorum,
 };
 use kvraft_types::{LogIndex, NodeId, RequestId, Term};
 
@@ -173,7 +174,7 @@ impl Router {
         }
     }
 
-    /// Refuses a change of the members that the [guard](quorum_guard) has kept from the core.
+    /// Refuses a change of the members that the guard has kept from the core.
     pub fn change_refused(
         &mut self,
         cx: &mut Context<impl Consensus>,
@@ -187,7 +188,7 @@ impl Router {
             let refused = MemberResult::Refused(MemberRefusal::Unhealthy);
             return cx.finish(request, Response::Member(refused));
         }
-        self.refused(cx, request_id, Refusal::Invalid(quorum_guard::explain(&absent)));
+        self.refused(cx, request_id, Refusal::Invalid(explain_missing_quorum(&absent)));
     }
 
     /// Ends the requests that a received snapshot covers.

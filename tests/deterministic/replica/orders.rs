@@ -3,12 +3,18 @@
 
 use std::time::Duration;
 
+use kvraft_consensus::MembershipChange::{AddLearner, Demote, Promote, Remove};
 use kvraft_kv::{Command, Operation};
-use kvraft_protocol::{LeaseRequest, MemberRequest, MemberResult, Request, Response};
+use kvraft_protocol::{
+    AdminRequest, AdminResult, LeaseRequest, MemberRefusal, MemberRequest, MemberResult, Request,
+    Response,
+};
 use kvraft_replica::Event;
+use kvraft_sim::schedule::{SimFault, Target};
 use kvraft_types::{LeaseId, NodeId};
 
-use crate::replica::world::{TestResult, World};
+use crate::replica::clients::put;
+use crate::replica::world::{FOREVER, TestResult, World};
 
 /// A leader may have been replaced without knowing it. So a majority must confirm even that a
 /// member already has the requested address.
@@ -49,5 +55,50 @@ fn a_request_is_resent_to_a_restarted_and_reelected_leader() -> TestResult {
     let answer = world.response.take();
     assert!(matches!(answer, Some(Response::Answer(_))), "{answer:?}");
     assert_eq!(world.leader()?, leader, "or it was not about that");
+    Ok(())
+}
+
+/// A follower with a full disk answers its leader, but stores no entry.
+#[test]
+fn no_request_takes_the_vote_of_a_member_that_the_quorum_needs() -> TestResult {
+    let mut world = World::at_latest_version(5, 33)?;
+    let leader = world.leader()?;
+    let [dead, full, node] = [0, 1, 2].map(|offset| NodeId((leader.0 + offset) % 5 + 1));
+    world.crash(dead)?;
+    world.fault(SimFault::FullDisk { target: Target::Node(full) }, FOREVER)?;
+    for _ in 0..200 {
+        world.ask(leader, put(&[b'v'; 400]))?;
+    }
+    world.idle(Duration::from_secs(2))?;
+
+    for change in [Remove { node }, Demote { node }] {
+        let ticket =
+            world.order(leader, AdminRequest::ChangeMembership { changes: vec![change] })?;
+        let result = world.outcome(ticket)?;
+        let AdminResult::Refused { message, .. } = result else { panic!("{result:?}") };
+        assert!(message.contains(&format!("node {dead} does not answer")), "{message}");
+        assert!(message.contains(&format!("node {full} is behind")), "{message}");
+    }
+    let remove = |node| Request::Member(MemberRequest::Remove { node });
+    let refused = Response::Member(MemberResult::Refused(MemberRefusal::Unhealthy));
+    assert_eq!(world.ask(node, remove(node))?, refused);
+    for node in [dead, full] {
+        assert_eq!(world.ask(leader, remove(node))?, Response::Member(MemberResult::Done { node }));
+    }
+    Ok(())
+}
+
+#[test]
+fn a_new_voter_is_enlisted_in_the_log() -> TestResult {
+    let mut world = World::with_spares(3, 1, 34)?;
+    world.idle(Duration::from_secs(15))?;
+    let leader = world.leader()?;
+    let node = NodeId(4);
+    let changes = vec![AddLearner { node, address: "sim:4".to_owned() }, Promote { node }];
+    let ticket = world.order(leader, AdminRequest::ChangeMembership { changes })?;
+    let done = AdminResult::Done("the voters are 1, 2, 3; learners: 4".to_owned());
+    assert_eq!(world.outcome(ticket)?, done);
+    let state = world.replica(leader).and_then(|replica| replica.state()).unwrap();
+    assert!(state.cluster_info().member(node).is_some_and(|member| member.is_enlisted));
     Ok(())
 }

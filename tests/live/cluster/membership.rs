@@ -229,8 +229,11 @@ fn adding_a_member_can_be_finished_after_a_supervisor_crash() {
         assert!(cut.is_err(), "{cut:?}");
     });
     cluster.kill_supervisor().unwrap();
-    let added = cluster.add_voter().unwrap();
-    assert_eq!(added, NodeId(4), "only the reserved number is used");
+    let added = NodeId(4);
+    cluster.block_on(async {
+        let supervisor = cluster.supervisor().await.unwrap();
+        supervisor.member_add(Some(added), false, TIMEOUT).await.unwrap();
+    });
     let status = cluster.wait_ready().unwrap();
     assert_eq!(status.nodes.len(), 4);
     // The new node is now a regular member.

@@ -83,9 +83,16 @@ pub enum MemberError {
 
 #[derive(Clone, Copy, Debug)]
 pub enum UnfinishedChange {
-    Add { is_learner: bool },
+    /// `node` is the one that joins, if there is one yet.
+    Add {
+        node: Option<NodeId>,
+        is_learner: bool,
+    },
     Promote(NodeId),
-    Remove { node: NodeId, purges: bool },
+    Remove {
+        node: NodeId,
+        purges: bool,
+    },
 }
 
 /// Lists members by their hexadecimal IDs and their names. One that has never run has no name.

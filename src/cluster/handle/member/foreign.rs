@@ -9,6 +9,8 @@ use super::{Addition, Change, MemberName, Removal};
 use crate::error::MemberError;
 use crate::etcd_cluster::{self, EtcdCluster, voter, with_timeout};
 use crate::{Activity, ClusterHandle, HandleError, Notice};
+use kvraft_consensus::FaultModel;
+use kvraft_consensus::roster::{self, Absence, Member, Roster};
 use kvraft_control::LeaderTransfer;
 use kvraft_engine::{RefusedChange, etcd_refusal};
 use kvraft_etcd_client::survey::{Survey, SurveyedMember};
@@ -21,40 +23,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Time for which an addition is tried although too many voters are down. Only an etcd without
 /// `--strict-reconfig-check` accepts it, and that does so at once.
 const DOUBTFUL_TIMEOUT: Duration = Duration::from_secs(3);
-
-pub async fn add(
-    cluster: &ClusterHandle,
-    etcd: &EtcdCluster,
-    addition: Addition,
-) -> Result<Change, HandleError> {
-    let began = Instant::now();
-    let survey = etcd.survey().await?;
-    conclude(cluster, began, add_learner(cluster, &survey, addition).await)
-}
-
-pub async fn promote(
-    cluster: &ClusterHandle,
-    etcd: &EtcdCluster,
-    member: &MemberName,
-    timeout: Duration,
-) -> Result<Change, HandleError> {
-    let began = Instant::now();
-    let survey = etcd.survey().await?;
-    if let Some(node) = voter_named(&survey, member) {
-        return Ok(Change::Unneeded(node));
-    }
-    conclude(cluster, began, promote_learner(cluster, &survey, member, timeout).await)
-}
-
-pub async fn remove(
-    cluster: &ClusterHandle,
-    etcd: &EtcdCluster,
-    removal: Removal,
-) -> Result<Change, HandleError> {
-    let began = Instant::now();
-    let survey = etcd.survey().await?;
-    conclude(cluster, began, remove_member(cluster, &survey, removal).await)
-}
 
 pub async fn transfer(
     cluster: &ClusterHandle,
@@ -82,24 +50,11 @@ pub async fn transfer(
     Ok(LeaderTransfer { from, to, term: Term(status.raft_term), took_millis })
 }
 
-fn conclude(
-    cluster: &ClusterHandle,
-    began: Instant,
-    changed: Result<NodeId, HandleError>,
-) -> Result<Change, HandleError> {
-    let node = changed.map_err(|cause| MemberError::Change {
-        cluster: cluster.selection.clone(),
-        cause: Box::new(cause),
-        retry: None,
-    })?;
-    Ok(Change::Made { node, took: began.elapsed(), voters: None })
-}
-
-async fn add_learner(
+pub async fn add(
     cluster: &ClusterHandle,
     survey: &Survey,
     addition: Addition,
-) -> Result<NodeId, HandleError> {
+) -> Result<Change, HandleError> {
     if addition.node.is_some() {
         return Err(HandleError::needs_kvraft("--id"));
     }
@@ -109,12 +64,13 @@ async fn add_learner(
     };
     check_quorum(survey)?;
     let progress = cluster.operator.begin(Activity::AddingLearner);
-    let limit = match silent_voters(survey).count() {
-        0 => addition.timeout,
-        down if etcd_refusal::can_grow(voter_count(survey), down) => {
+    let roster = roster(survey);
+    let limit = match roster.absent_voters().next() {
+        None => addition.timeout,
+        Some(_) if etcd_refusal::can_grow(&roster) => {
             addition.timeout.min(etcd_refusal::SETTLING_TIME + DOUBTFUL_TIMEOUT)
         }
-        _ => addition.timeout.min(DOUBTFUL_TIMEOUT),
+        Some(_) => addition.timeout.min(DOUBTFUL_TIMEOUT),
     };
     let client = with_timeout(&voter(survey, None)?.client, limit);
     let request = pb::MemberAddRequest { peer_ur_ls: vec![peer_url.clone()], is_learner: true };
@@ -127,22 +83,19 @@ async fn add_learner(
     });
     let initial_cluster = Vec::from_iter(peers).join(",");
     cluster.operator.notify(Notice::LearnerToStart { peer_url, initial_cluster });
-    Ok(NodeId(id))
+    Ok(Change::Made { node: NodeId(id), voters: None })
 }
 
-/// Returns the member to promote if it has its vote already.
-fn voter_named(survey: &Survey, member: &MemberName) -> Option<NodeId> {
-    let node = member.among_members(survey).ok()?;
-    (!etcd_cluster::member(survey, node).ok()?.listed.is_learner).then_some(node)
-}
-
-async fn promote_learner(
+pub async fn promote(
     cluster: &ClusterHandle,
     survey: &Survey,
     member: &MemberName,
     timeout: Duration,
-) -> Result<NodeId, HandleError> {
+) -> Result<Change, HandleError> {
     let node = member.among_members(survey)?;
+    if !etcd_cluster::member(survey, node)?.listed.is_learner {
+        return Ok(Change::Unneeded(node));
+    }
     check_quorum(survey)?;
     let _progress = cluster.operator.begin(Activity::Promoting(node));
     let client = with_timeout(&voter(survey, None)?.client, timeout);
@@ -150,17 +103,17 @@ async fn promote_learner(
     while Instant::now() < deadline {
         match client.member_promote(node).await {
             Err(error) if Reason::LearnerBehind.caused(&error) => sleep(POLL_INTERVAL).await,
-            done => return Ok(done.map(|_| node)?),
+            done => return Ok(done.map(|_| Change::Made { node, voters: None })?),
         }
     }
     Err(MemberError::NotCaughtUp(node).into())
 }
 
-async fn remove_member(
+pub async fn remove(
     cluster: &ClusterHandle,
     survey: &Survey,
     removal: Removal,
-) -> Result<NodeId, HandleError> {
+) -> Result<Change, HandleError> {
     if removal.purges {
         return Err(HandleError::needs_kvraft("--purge"));
     }
@@ -170,7 +123,13 @@ async fn remove_member(
     // The removed member may stop before it answers, so another one gets the request.
     let other = voter(survey, Some(node))?;
     if !removal.is_confirmed {
-        check_remaining_voters(survey, member)?;
+        // etcd refuses a removal that may stop the cluster only with its strict check.
+        let roster = roster(survey);
+        let counts = roster.member(node).is_some_and(Member::counts);
+        if counts && !roster.survives([roster::Change::Remove(node)]) {
+            let down = silent_voters(survey);
+            return Err(MemberError::NeededForQuorum { member: member.name(), down }.into());
+        }
         cluster.operator.confirm_removal(member).await.map_err(HandleError::Operator)?;
     }
     let _progress = cluster.operator.begin(Activity::Removing(node));
@@ -179,50 +138,40 @@ async fn remove_member(
     }
     let removed = with_timeout(&other.client, removal.timeout).member_remove(node).await;
     removed.map_err(|error| explain(survey, error, false))?;
-    Ok(node)
+    Ok(Change::Made { node, voters: None })
 }
 
-fn voter_count(survey: &Survey) -> usize {
-    survey.members.iter().filter(|it| !it.listed.is_learner).count()
+fn roster(survey: &Survey) -> Roster {
+    let absence = |node| etcd_cluster::contact(survey, node).err().map(|_| Absence::Silent);
+    Roster::new(FaultModel::Crash, &survey.configuration(), absence)
 }
 
-fn silent_voters(survey: &Survey) -> impl Iterator<Item = &SurveyedMember> {
-    survey.members.iter().filter(|it| !it.listed.is_learner && it.contact.is_err())
+fn silent_voters(survey: &Survey) -> Vec<String> {
+    let silent = survey.members.iter().filter(|member| member.contact.is_err());
+    silent.filter(|member| !member.listed.is_learner).map(SurveyedMember::name).collect()
 }
 
 /// Fails if no change can be committed, so that the operator does not wait for the time limit.
 fn check_quorum(survey: &Survey) -> Result<(), MemberError> {
-    let down: Vec<_> = silent_voters(survey).map(SurveyedMember::name).collect();
-    if survey.leadership().0.is_none() && down.len() >= survey.voters().count() {
-        return Err(MemberError::MembersDown { down });
+    if survey.leadership().0.is_none() && !roster(survey).has_quorum() {
+        return Err(MemberError::MembersDown { down: silent_voters(survey) });
     }
     Ok(())
 }
 
-/// Refuses a removal that may stop the cluster. etcd refuses it only with its strict check.
-fn check_remaining_voters(survey: &Survey, member: &SurveyedMember) -> Result<(), MemberError> {
-    let down: Vec<_> = silent_voters(survey).map(SurveyedMember::name).collect();
-    let is_needed = !member.listed.is_learner && member.contact.is_ok();
-    if !is_needed || survey.voters().count() > down.len() + 1 {
-        return Ok(());
-    }
-    Err(MemberError::NeededForQuorum { member: member.name(), down })
-}
-
 /// Replaces etcd's refusal of a change with the steps that the operator must take first.
 fn explain(survey: &Survey, error: kvraft_etcd_client::Error, is_addition: bool) -> MemberError {
-    let learners = survey.members.iter().filter(|it| it.listed.is_learner);
     let refused = RefusedChange {
         message: &error.text,
         is_addition,
         lasted: error.waited,
-        voters: voter_count(survey),
-        down: silent_voters(survey).map(SurveyedMember::name).collect(),
-        cut_off: Vec::new(),
-        learners: learners.map(SurveyedMember::name).collect(),
+        roster: &roster(survey),
+        name: &|node| {
+            etcd_cluster::member(survey, node).map(SurveyedMember::name).unwrap_or_default()
+        },
     };
     match etcd_refusal::explain(&refused) {
         Some(advice) => MemberError::LastingRefusal(advice),
-        None => MemberError::Refused { down: refused.down, source: error },
+        None => MemberError::Refused { down: silent_voters(survey), source: error },
     }
 }

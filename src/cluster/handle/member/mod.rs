@@ -12,7 +12,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::error::MemberError;
-use super::etcd_cluster::EtcdCluster;
 use super::{ClusterHandle, HandleError, Kind};
 use kvraft_config::HostPort;
 use kvraft_consensus::FaultModel;
@@ -53,12 +52,8 @@ pub struct Removal {
 }
 
 pub enum Change {
-    Made {
-        node: NodeId,
-        took: Duration,
-        /// The voters afterwards, if a supervisor reports them.
-        voters: Option<Voters>,
-    },
+    /// `voters` describes the voters afterwards, if a supervisor reports them.
+    Made { node: NodeId, voters: Option<Voters> },
     /// This node had the requested role already.
     Unneeded(NodeId),
 }
@@ -74,15 +69,15 @@ impl<'a> Members<'a> {
     }
 
     pub async fn list(&self) -> Result<MemberList, HandleError> {
-        Ok(match self.foreign().await? {
-            Some(etcd) => MemberList::Surveyed(etcd.survey().await?),
+        Ok(match self.survey().await? {
+            Some(survey) => MemberList::Surveyed(survey),
             None => MemberList::Reported(Box::new(self.cluster.status().await?)),
         })
     }
 
     /// Returns the host of each member, for a change that names hosts.
     pub async fn hosts(&self) -> Result<BTreeMap<NodeId, HostPort>, HandleError> {
-        if self.foreign().await?.is_some() {
+        if self.survey().await?.is_some() {
             return Err(HandleError::needs_kvraft("`member retain`"));
         }
         self.cluster.engine().require(Feature::MemberRetain, "`kvctl member retain`")?;
@@ -90,26 +85,28 @@ impl<'a> Members<'a> {
     }
 
     pub async fn add(&self, addition: Addition) -> Result<Change, HandleError> {
-        match self.foreign().await? {
-            Some(etcd) => foreign::add(self.cluster, etcd, addition).await,
+        match self.survey().await? {
+            Some(survey) => self.conclude(foreign::add(self.cluster, &survey, addition).await),
             None => supervised::add(self.cluster, addition).await,
         }
     }
 
     pub async fn promote(
         &self,
-        member: &MemberName,
+        name: &MemberName,
         timeout: Duration,
     ) -> Result<Change, HandleError> {
-        match self.foreign().await? {
-            Some(etcd) => foreign::promote(self.cluster, etcd, member, timeout).await,
-            None => supervised::promote(self.cluster, member, timeout).await,
+        match self.survey().await? {
+            Some(survey) => {
+                self.conclude(foreign::promote(self.cluster, &survey, name, timeout).await)
+            }
+            None => supervised::promote(self.cluster, name, timeout).await,
         }
     }
 
     pub async fn remove(&self, removal: Removal) -> Result<Change, HandleError> {
-        match self.foreign().await? {
-            Some(etcd) => foreign::remove(self.cluster, etcd, removal).await,
+        match self.survey().await? {
+            Some(survey) => self.conclude(foreign::remove(self.cluster, &survey, removal).await),
             None => supervised::remove(self.cluster, removal).await,
         }
     }
@@ -127,9 +124,18 @@ impl<'a> Members<'a> {
             .await
     }
 
-    /// Returns the etcd, if the cluster has no supervisor.
-    async fn foreign(&self) -> Result<Option<&'a EtcdCluster>, HandleError> {
+    /// Surveys the members, if the cluster has no supervisor.
+    async fn survey(&self) -> Result<Option<Survey>, HandleError> {
         let Kind::ForeignEtcd(etcd) = &self.cluster.kind else { return Ok(None) };
-        etcd.refuse_proxy("`kvctl member`").await.map(Some)
+        etcd.refuse_proxy("`kvctl member`").await?.survey().await.map(Some)
+    }
+
+    fn conclude(&self, changed: Result<Change, HandleError>) -> Result<Change, HandleError> {
+        let cluster = self.cluster.selection.clone();
+        Ok(changed.map_err(|cause| MemberError::Change {
+            cluster,
+            cause: cause.into(),
+            retry: None,
+        })?)
     }
 }

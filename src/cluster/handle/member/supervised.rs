@@ -2,15 +2,13 @@
 
 use std::time::Duration;
 
-use tokio::time::Instant;
-
 use super::{Addition, Change, MemberName, Removal, Voters, etcd_nodes};
 use crate::error::{MemberError, UnfinishedChange};
-use crate::nodes::best_view;
 use crate::supervision::follow;
 use crate::{Activity, ClusterHandle, HandleError, Kind, Notice, etcd_commands, token};
 use kvraft_config::etcd::NAME_PREFIX;
-use kvraft_control::{ClusterStatus, LeaderTransfer, MembershipIntent, State, SupervisorClient};
+use kvraft_consensus::roster::{Absence, Member, MemberRole};
+use kvraft_control::{ClusterStatus, LeaderTransfer, MembershipIntent, SupervisorClient};
 use kvraft_types::NodeId;
 
 /// Node that has joined a cluster of this machine.
@@ -29,16 +27,20 @@ pub async fn add(cluster: &ClusterHandle, addition: Addition) -> Result<Change, 
         return Err(MemberError::UnusedPeerUrl.into());
     }
     let supervisor = cluster.supervisor().await?;
-    let began = Instant::now();
     check_quorum(cluster, &supervisor).await?;
     if let Some(node) = node
         && has_role(&supervisor.status().await?, node, is_learner)
     {
         return Ok(Change::Unneeded(node));
     }
-    let added = add_node(cluster, &supervisor, node, is_learner, timeout).await;
-    let added = added.map_err(unfinished(cluster, UnfinishedChange::Add { is_learner }))?;
-    Ok(made(&supervisor, added.node, began).await)
+    let cause = match add_node(cluster, &supervisor, node, is_learner, timeout).await {
+        Ok(added) => return Ok(made(&supervisor, added.node).await),
+        Err(cause) => cause,
+    };
+    let nodes = supervisor.status().await.map(|status| status.nodes).unwrap_or_default();
+    let joining = nodes.iter().find(|state| state.intent == MembershipIntent::Joining);
+    let node = node.or(joining.map(|state| state.node));
+    Err(unfinished(cluster, UnfinishedChange::Add { node, is_learner })(cause).into())
 }
 
 /// Adds a new node, or finishes adding `node`.
@@ -81,7 +83,6 @@ pub async fn promote(
     timeout: Duration,
 ) -> Result<Change, HandleError> {
     let supervisor = cluster.supervisor().await?;
-    let began = Instant::now();
     check_quorum(cluster, &supervisor).await?;
     let node = member.among_nodes(cluster, &supervisor).await?;
     if has_role(&supervisor.status().await?, node, false) {
@@ -91,7 +92,7 @@ pub async fn promote(
     let call = supervisor.member_promote(node, timeout);
     let promoted = follow(cluster, &supervisor, Activity::Promoting(node), call).await;
     promoted.map_err(unfinished(cluster, UnfinishedChange::Promote(node)))?;
-    Ok(made(&supervisor, node, began).await)
+    Ok(made(&supervisor, node).await)
 }
 
 pub async fn remove(cluster: &ClusterHandle, removal: Removal) -> Result<Change, HandleError> {
@@ -100,7 +101,6 @@ pub async fn remove(cluster: &ClusterHandle, removal: Removal) -> Result<Change,
         return Err(MemberError::RemotePurge.into());
     }
     let supervisor = cluster.supervisor().await?;
-    let began = Instant::now();
     let node = member.among_nodes(cluster, &supervisor).await?;
     // The data of a removed node can be purged without a quorum.
     let mut _token = None;
@@ -111,7 +111,7 @@ pub async fn remove(cluster: &ClusterHandle, removal: Removal) -> Result<Change,
     let call = supervisor.member_remove(node, purges, timeout);
     let removed = follow(cluster, &supervisor, Activity::Removing(node), call).await;
     removed.map_err(unfinished(cluster, UnfinishedChange::Remove { node, purges }))?;
-    Ok(made(&supervisor, node, began).await)
+    Ok(made(&supervisor, node).await)
 }
 
 pub async fn transfer(
@@ -140,33 +140,32 @@ async fn check_quorum(
     if !matches!(cluster.kind, Kind::LocalEtcd) {
         return Ok(());
     }
-    let status = supervisor.status().await?;
-    let Some(view) = best_view(&status) else { return Ok(()) };
-    let stays_down = |id: &&NodeId| {
-        status.node(**id).is_some_and(|it| matches!(it.state, State::Stopped | State::CrashLooping))
-    };
-    let (down, up): (Vec<NodeId>, Vec<_>) = view.voters.iter().partition(stays_down);
-    if down.is_empty() || status.fault_model().is_quorum(up.len(), view.voters.len()) {
+    let roster =
+        supervisor.status().await?.roster().after_return(|absence| absence != Absence::Down);
+    if roster.has_quorum() {
         return Ok(());
     }
+    let down = roster.absent_voters().map(|member| member.node).collect();
+    let up =
+        roster.members().iter().copied().filter(Member::counts).map(|member| member.node).collect();
     Err(MemberError::NodesDown { cluster: cluster.selection.clone(), down, up }.into())
 }
 
-/// True if the leader lists `node` as a learner or as a voter, and no change of it is unfinished.
+/// True if a leader lists `node` as a learner or as a voter, and no change of it is unfinished.
 fn has_role(status: &ClusterStatus, node: NodeId, is_learner: bool) -> bool {
-    let leader = status.leader.and_then(|leader| status.node(leader)?.report.as_ref());
-    let Some(view) = leader.filter(|view| view.outgoing.is_empty()) else { return false };
-    let listed = if is_learner { &view.learners } else { &view.voters };
-    listed.contains(&node)
-        && status.node(node).is_some_and(|it| it.intent == MembershipIntent::Member)
+    let role = if is_learner { MemberRole::Learner } else { MemberRole::Voter };
+    status.leader.is_some()
+        && status.configuration().role_of(node) == role
+        && status.node(node).is_some_and(|state| state.intent == MembershipIntent::Member)
 }
 
-async fn made(supervisor: &SupervisorClient, node: NodeId, began: Instant) -> Change {
-    let took = began.elapsed();
-    let voters = supervisor.status().await.ok().and_then(|status| {
-        Some(Voters { count: best_view(&status)?.voters.len(), model: status.fault_model() })
+async fn made(supervisor: &SupervisorClient, node: NodeId) -> Change {
+    let status = supervisor.status().await.ok();
+    let voters = status.map(|status| Voters {
+        count: status.configuration().voters.len(),
+        model: status.fault_model(),
     });
-    Change::Made { node, took, voters }
+    Change::Made { node, voters }
 }
 
 fn unfinished(

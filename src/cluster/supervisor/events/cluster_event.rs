@@ -35,7 +35,9 @@ pub(crate) enum ClusterEvent<'a> {
     /// A cluster on other machines has a new member.
     MemberAppeared,
     MemberPromoted,
-    MemberRemoved(Removal),
+    MemberRemoved,
+    /// The cluster has refused to add a node, which is forgotten.
+    MemberDiscarded,
     /// `report` is the node's own text.
     SnapshotTaken {
         report: &'a str,
@@ -105,16 +107,6 @@ pub(crate) enum ClusterEvent<'a> {
     Down,
 }
 
-/// Way in which a node has left the cluster.
-#[derive(Clone, Copy)]
-pub(crate) enum Removal {
-    KeepingData,
-    WithData,
-    ByEtcdClient,
-    /// The cluster refused to add the node.
-    NeverAdded,
-}
-
 /// Reason for the end of a fault that was not healed.
 #[derive(Clone, Copy)]
 pub(crate) enum FaultEnd {
@@ -146,7 +138,7 @@ impl ClusterEvent<'_> {
             Self::LearnerAdded => EventKind::MemberAdded,
             Self::MemberAppeared => EventKind::MemberAdded,
             Self::MemberPromoted => EventKind::MemberPromoted,
-            Self::MemberRemoved(_) => EventKind::MemberRemoved,
+            Self::MemberRemoved | Self::MemberDiscarded => EventKind::MemberRemoved,
             Self::SnapshotTaken { .. } => EventKind::SnapshotTaken,
             Self::FaultBegan(_) => EventKind::FaultBegan,
             Self::FaultHealed { .. } => EventKind::FaultEnded,

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use super::cluster_event::{ClientFaultEnd, ClusterEvent, FaultEnd, Removal};
+use super::cluster_event::{ClientFaultEnd, ClusterEvent, FaultEnd};
 use crate::file_damage::DamagedFile;
 use kvraft_chaos::Fault;
 use kvraft_chaos::catalog::Damage;
@@ -33,10 +33,8 @@ impl fmt::Display for ClusterEvent<'_> {
             Self::LearnerAdded => write!(f, "as a learner"),
             Self::MemberAppeared => write!(f, "by the cluster"),
             Self::MemberPromoted => write!(f, "now a voter"),
-            Self::MemberRemoved(Removal::KeepingData) => Ok(()),
-            Self::MemberRemoved(Removal::WithData) => write!(f, "with its data"),
-            Self::MemberRemoved(Removal::ByEtcdClient) => write!(f, "by a client of etcd's API"),
-            Self::MemberRemoved(Removal::NeverAdded) => write!(f, "the cluster refused to add it"),
+            Self::MemberRemoved => Ok(()),
+            Self::MemberDiscarded => write!(f, "the cluster refused to add it"),
             Self::SnapshotTaken { report } => write!(f, "{report}"),
             Self::FaultBegan(fault) => {
                 write!(f, "fault {}: {fault}, {}, by {}", fault.id, span(fault), fault.by)

@@ -8,7 +8,7 @@ use super::client_access::ClientAccess;
 use super::place::{Place, RemoteOptions};
 use kvraft_config::{Endpoint, HostPort};
 use kvraft_control::{ControlError, NodeClient};
-use kvraft_types::{LogIndex, NodeId, Term};
+use kvraft_types::NodeId;
 
 /// The supervisor's view of a cluster on other machines.
 pub(crate) struct RemoteCluster {
@@ -19,8 +19,6 @@ pub(crate) struct RemoteCluster {
     pub(crate) place_of: RefCell<BTreeMap<NodeId, Rc<Place>>>,
     /// Address of each member for its peers.
     pub(crate) hosts: RefCell<BTreeMap<NodeId, HostPort>>,
-    /// Position of the report from which the members were taken.
-    pub(crate) newest: Cell<(LogIndex, Term)>,
     /// True if the latest probe of the quorum was needed, and has succeeded.
     pub(crate) has_served_read: Cell<bool>,
     pub(crate) access: RefCell<ClientAccess>,

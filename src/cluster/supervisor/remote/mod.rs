@@ -102,7 +102,6 @@ impl Attachment {
             places: RefCell::default(),
             place_of: RefCell::default(),
             hosts: RefCell::default(),
-            newest: Cell::default(),
             has_served_read: Cell::default(),
         });
         let given: Vec<_> = cluster.options.endpoints.iter().map(|it| cluster.add(it)).collect();

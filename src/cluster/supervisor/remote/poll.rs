@@ -10,14 +10,13 @@ use tokio::task::JoinSet;
 use super::cluster::RemoteCluster;
 use super::place::{Answer, Place};
 use crate::cluster::Cluster;
-use crate::events::{ClusterEvent, Removal};
+use crate::events::ClusterEvent;
 use crate::fault_distribution::FaultDistributor;
 use crate::leadership::Leadership;
 use crate::nodes::{Nodes, SupervisedNode};
 use crate::state::NodeRecord;
 use kvraft_config::{Address, CLIENT_PORT, Endpoint, HostPort};
-use kvraft_control::{MemberAddress, MembershipIntent, State};
-use kvraft_text::unix_millis;
+use kvraft_control::{MemberAddress, State};
 use kvraft_types::NodeId;
 
 pub const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -67,15 +66,14 @@ impl RemotePoller {
         self.handle_answer(place, answer).await;
     }
 
-    /// Takes the members from an answer, unless an earlier one came from a more advanced node.
+    /// Takes the members from an answer, unless an earlier one came from a more advanced node. They
+    /// need not be committed, because a member that is forgotten here can appear again.
     pub fn update_members(self: &Rc<Self>, answer: &Answer) {
         let Answer { report, members } = answer;
-        let ids = [&report.voters, &report.learners, &report.outgoing].into_iter().flatten();
-        let ids: BTreeSet<NodeId> = ids.copied().collect();
-        if ids.is_empty() || (report.commit_index, report.term) < self.endpoints.newest.get() {
+        if !self.nodes.note_members(report) {
             return;
         }
-        self.endpoints.newest.set((report.commit_index, report.term));
+        let ids = report.configuration().members();
         let known = self.nodes.ids();
         known.difference(&ids).for_each(|id| self.forget_member(*id));
         for id in ids.difference(&known) {
@@ -102,7 +100,6 @@ impl RemotePoller {
     fn add_member(&self, id: NodeId) {
         let record = NodeRecord {
             founder: false,
-            intent: MembershipIntent::Member,
             retired: None,
             peer: Address::Tcp(UNKNOWN),
             client: Address::Tcp(UNKNOWN),
@@ -129,7 +126,7 @@ impl RemotePoller {
         self.cluster.state_mut().nodes.remove(&id);
         self.endpoints.place_of.borrow_mut().remove(&id);
         self.endpoints.hosts.borrow_mut().remove(&id);
-        self.cluster.record_event(Some(id), ClusterEvent::MemberRemoved(Removal::KeepingData));
+        self.cluster.record_event(Some(id), ClusterEvent::MemberRemoved);
     }
 
     /// Records the answer of the node at `place`. Other members that are expected there are silent.
@@ -186,26 +183,19 @@ impl RemotePoller {
     }
 
     fn record_answer(self: &Rc<Self>, Answer { report, .. }: Answer) {
-        let (id, now) = (report.node, self.nodes.now());
-        let has_restarted = {
-            let mut state = self.cluster.state_mut();
-            let mut table = self.nodes.table.borrow_mut();
-            let Some(node) = table.get_mut(&id) else { return };
-            let last = node.report.as_ref().map(|(last, _)| (last.pid, last.uptime_millis));
-            let has_restarted = last.is_some_and(|(pid, uptime)| !report.continues(pid, uptime));
-            if last.is_none() {
-                drop(node.lifecycle.answered());
+        let id = report.node;
+        let last = self.nodes.report(id).map(|last| (last.pid, last.uptime_millis));
+        match last {
+            // The first answer is no event.
+            None => drop(self.nodes.update(id, |node| node.lifecycle.answered())),
+            Some((pid, uptime)) if !report.continues(pid, uptime) => {
+                self.cluster.state_mut().chaos.starts += 1;
+                self.cluster.state_mut().chaos.consume_one_shot_faults(id);
+                self.cluster.record_event(Some(id), ClusterEvent::NodeRestartedOnHost);
             }
-            (node.last_response, node.report) = (now, Some((report, unix_millis())));
-            state.chaos.starts += u64::from(has_restarted);
-            has_restarted
-        };
-        if has_restarted {
-            self.cluster.state_mut().chaos.consume_one_shot_faults(id);
-            self.cluster.record_event(Some(id), ClusterEvent::NodeRestartedOnHost);
+            Some(_) => {}
         }
-        self.nodes.transition(id, |node, _| node.answered());
+        self.nodes.record_report(id, report);
         self.leadership.update_leader();
-        self.cluster.updates.notify();
     }
 }

@@ -80,7 +80,6 @@ fn ids_are_not_reused_and_nodes_get_the_addresses_of_their_peers() {
     let toml = |state: &StateFile, id| state.node_config(&config, &directory, id).unwrap();
     assert!(toml(&state, NodeId(1)).join.is_empty());
     assert_eq!(state.reserve(&directory, NodeId(0)).unwrap(), NodeId(4));
-    assert_eq!(state.nodes[&NodeId(4)].intent, MembershipIntent::Joining);
     let join = toml(&state, NodeId(4)).join_addresses();
     assert_eq!(join.into_keys().collect::<Vec<_>>(), [1, 2, 3].map(NodeId));
     assert_eq!(state.check(&config, &directory), Ok(()), "three initial members, as requested");
@@ -96,14 +95,15 @@ fn ids_are_not_reused_and_nodes_get_the_addresses_of_their_peers() {
 }
 
 #[test]
-fn a_file_without_membership_fields_is_read() {
+fn a_file_with_other_membership_fields_is_read() {
     let (_temporary, directory, config) = cluster(Transport::Unix);
     let state = StateFile::new(&config, &directory).unwrap();
     let mut json = serde_json::to_value(&state).unwrap();
     for node in json["nodes"].as_object_mut().unwrap().values_mut() {
-        for field in ["founder", "standing", "retired"] {
+        for field in ["founder", "retired"] {
             node.as_object_mut().unwrap().remove(field).unwrap();
         }
+        node["standing"] = "leaving".into();
     }
     fs::write(directory.supervisor_json(), json.to_string()).unwrap();
     assert_eq!(StateFile::read(&directory).unwrap(), Some(state));

@@ -93,9 +93,11 @@ fn a_new_member_gets_an_unused_id_and_begins_as_a_learner() {
     fixture.machine.set_members(&members, &members);
     let plan = fixture.add("unix:/new", false).unwrap();
     let address = "unix:/new".to_owned();
-    let change = Some(MembershipChange::AddLearner { node: NodeId(10), address });
-    assert_eq!(plan, ChangePlan { node: NodeId(10), change, enlist: true });
-    assert!(!fixture.add("unix:/new", true).unwrap().enlist);
+    let node = NodeId(10);
+    let changes =
+        [MembershipChange::AddLearner { node, address }, MembershipChange::Promote { node }];
+    assert_eq!(plan, ChangePlan { node, changes: changes.to_vec() });
+    assert_eq!(fixture.add("unix:/new", true).unwrap().changes, changes[..1]);
 }
 
 #[test]
@@ -211,7 +213,7 @@ fn a_member_may_move_only_to_an_unused_address() {
     assert_eq!(update(2, "unix:/2"), Ok(ChangePlan::of(NodeId(2), None)), "it is there already");
     assert_eq!(update(2, "urls:unixs:/1 http://a:1"), Err(MemberRefusal::AddressExists));
     let more = update(2, "urls:unix:///2 http://a:1");
-    assert!(more.unwrap().change.is_some(), "a member may keep its own address");
+    assert!(!more.unwrap().changes.is_empty(), "a member may keep its own address");
     let (node, address) = (NodeId(2), "unix:/new".to_owned());
     assert_eq!(
         update(2, "unix:/new"),
