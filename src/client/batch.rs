@@ -12,6 +12,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tokio::sync::{mpsc, oneshot};
 
+use super::counter::Counted;
 use super::error::Cause;
 use super::wire::{self, CallError, CallResult, Connection, Message};
 use kvraft_net::trace;
@@ -47,15 +48,6 @@ pub(super) struct Batcher {
     queue: mpsc::UnboundedSender<QueuedCall>,
 }
 
-/// Counts a call as in flight until it is dropped.
-struct InFlight<'a>(&'a Cell<usize>);
-
-impl Drop for InFlight<'_> {
-    fn drop(&mut self) {
-        self.0.set(self.0.get() - 1);
-    }
-}
-
 impl Batcher {
     /// Also returns the future that sends the batches. Dropping it fails their calls.
     pub(super) fn new(connection: Connection) -> (Batcher, impl Future<Output = ()>) {
@@ -66,8 +58,8 @@ impl Batcher {
 
     /// Sends a message, which the node may process for `limit`.
     pub(super) async fn execute(&self, message: Message<'_>, limit: Duration) -> CallResult {
-        let others = self.in_flight.replace(self.in_flight.get() + 1);
-        let _in_flight = InFlight(&self.in_flight);
+        let others = self.in_flight.get();
+        let _in_flight = Counted::within(&self.in_flight);
         let is_small = message.payload_bytes() <= MAX_REQUEST_BYTES;
         let (Message::Request(request, token), true) = (message, others > 0 && is_small) else {
             return wire::execute(&self.connection, message, limit).await;

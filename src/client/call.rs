@@ -23,11 +23,11 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until, timeout_at};
 
+use super::Options;
 use super::error::{Cause, ClientError, EndpointState, FailureDetails};
 use super::pool::{Endpoint, EndpointChoice, Pool};
 use super::transfer::{slow_link_time, upload_time};
 use super::wire::{CallError, Denied, Message, cause_of};
-use super::{Jitter, Options};
 use kvraft_protocol::{RefusalReason, Response};
 use kvraft_types::NodeId;
 
@@ -201,7 +201,6 @@ impl Attempts {
 pub(super) async fn execute(
     pool: &Pool,
     options: &Options,
-    random: &Jitter,
     message: Message<'_>,
     choice: EndpointChoice,
     attempts: &mut Attempts,
@@ -271,7 +270,7 @@ pub(super) async fn execute(
             }
             RetryDecision::Fail(error) => return Err(error),
             RetryDecision::Retry(pause) => {
-                let pause = random.around(pause);
+                let pause = with_jitter(pause);
                 if Instant::now() + pause >= deadline {
                     return Err(attempts.give_up(pool));
                 }
@@ -279,6 +278,11 @@ pub(super) async fn execute(
             }
         }
     }
+}
+
+/// Randomises a pause, so that many clients do not all retry at once.
+pub(super) fn with_jitter(pause: Duration) -> Duration {
+    pause.mul_f64(rand::random_range(0.75..1.25))
 }
 
 /// Returns how long before a call's deadline every node must report. Without this margin, the

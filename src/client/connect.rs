@@ -4,11 +4,12 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use tokio::sync::{Notify, Semaphore};
+use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
 use super::call::Attempts;
 use super::pool::Pool;
-use super::{Client, ClientError, ClientState, Jitter, Options};
+use super::{Client, ClientError, ClientState, Options};
 use kvraft_config::{Address, PeerEndpoint};
 use kvraft_net::tls::Credentials;
 use kvraft_types::{ClusterId, NodeId};
@@ -56,8 +57,10 @@ impl Client {
         let mut pool = Pool::new(endpoints, tls);
         pool.expected_cluster = cluster;
         let pool = Rc::new(pool);
-        let maintain = |e: &Rc<_>| tokio::task::spawn_local(pool.clone().maintain(Rc::clone(e)));
-        let tasks = pool.endpoints.iter().map(maintain).collect();
+        let mut tasks = JoinSet::new();
+        for endpoint in &pool.endpoints {
+            tasks.spawn_local(Rc::clone(&pool).maintain(Rc::clone(endpoint)));
+        }
         let inner = ClientState {
             in_flight: Semaphore::new(options.max_in_flight.max(1)),
             pool: pool.clone(),
@@ -65,8 +68,7 @@ impl Client {
             last_signed: Cell::new(Instant::now()),
             window_available: Notify::new(),
             login: RefCell::new(None),
-            random: Jitter::default(),
-            tasks,
+            _tasks: tasks,
             options,
         };
         let client = Client { inner: Rc::new(inner) };

@@ -38,6 +38,7 @@
 mod batch;
 mod call;
 mod connect;
+mod counter;
 mod error;
 mod options;
 mod pool;
@@ -54,10 +55,9 @@ mod tests;
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
-use std::time::Duration;
 
 use tokio::sync::{Notify, Semaphore};
-use tokio::task::JoinHandle;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
 use call::Attempts;
@@ -102,16 +102,8 @@ struct ClientState {
     /// Notifies waiting writes when the session's window may have room again.
     window_available: Notify,
     login: RefCell<Option<Login>>,
-    random: Jitter,
-    tasks: Vec<JoinHandle<()>>,
-}
-
-impl Drop for ClientState {
-    fn drop(&mut self) {
-        for task in &self.tasks {
-            task.abort();
-        }
-    }
+    /// Tasks of the connections, which end when this is dropped.
+    _tasks: JoinSet<()>,
 }
 
 /// Result of a put.
@@ -297,16 +289,7 @@ impl Client {
         };
         let request = Request::Read { query: query.encode(), consistency };
         let reply = self.execute(&request, choice, &mut attempts).await?;
-        match reply.response {
-            Response::Answer(bytes) => match Answer::decode(&bytes) {
-                Ok(Answer { refused: Some(why), .. }) => Err(ClientError::Refused(why.into())),
-                Ok(answer) => Ok((answer, reply.node)),
-                Err(error) => {
-                    Err(ClientError::Refused(format!("malformed response: {error}").into()))
-                }
-            },
-            _ => Err(ClientError::Refused("the node sent an unexpected response to a read".into())),
-        }
+        Ok((read_answer(reply.response)?, reply.node))
     }
 
     /// Returns the limits that no node exceeds. Only a node knows its settings.
@@ -401,6 +384,18 @@ impl Client {
     }
 }
 
+/// Decodes the response to a read. A refusal by the state machine is an error.
+fn read_answer(response: Response) -> Result<Answer, ClientError> {
+    let Response::Answer(bytes) = response else {
+        return Err(ClientError::Refused("the node sent an unexpected response to a read".into()));
+    };
+    match Answer::decode(&bytes) {
+        Ok(Answer { refused: Some(why), .. }) => Err(ClientError::Refused(why.into())),
+        Ok(answer) => Ok(answer),
+        Err(error) => Err(ClientError::Refused(format!("malformed response: {error}").into())),
+    }
+}
+
 /// True if the operation can have this effect.
 fn matches_operation(effect: &OperationResult, operation: &Operation) -> bool {
     match operation {
@@ -433,26 +428,6 @@ impl Drop for StampGuard {
             session.finish(self.stamp.id, self.stamp.sequence);
         }
         self.inner.window_available.notify_waiters();
-    }
-}
-
-/// Randomises the pauses of many clients, so that they do not all retry at once.
-#[derive(Debug)]
-struct Jitter(RefCell<kvraft_types::Random>);
-
-impl Default for Jitter {
-    fn default() -> Jitter {
-        Jitter(RefCell::new(kvraft_types::Random::from_seed(rand::random())))
-    }
-}
-
-impl Jitter {
-    /// Returns a duration between three and five quarters of `pause`.
-    fn around(&self, pause: Duration) -> Duration {
-        if pause.is_zero() {
-            return pause;
-        }
-        self.0.borrow_mut().duration(pause * 3 / 4..pause * 5 / 4)
     }
 }
 

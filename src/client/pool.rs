@@ -29,6 +29,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep};
 
 use super::batch::Batcher;
+use super::counter::Counted;
 use super::error::{Cause, EndpointState, EndpointStatus};
 use super::transfer::Transfers;
 use kvraft_config::{Address, PeerEndpoint};
@@ -185,15 +186,6 @@ pub(super) struct Pool {
     /// Connected leader, and its term. Silent calls wait for a change of this value, because each
     /// `hello` would wake thousands of them in vain.
     leadership: watch::Sender<Option<(Term, NodeId)>>,
-}
-
-/// Counts a call to the leader as silent until it is dropped.
-struct SilentCall<'a>(&'a Cell<usize>);
-
-impl Drop for SilentCall<'_> {
-    fn drop(&mut self) {
-        self.0.set(self.0.get() - 1);
-    }
 }
 
 impl Pool {
@@ -357,9 +349,8 @@ impl Pool {
     pub(super) async fn superseded(&self, endpoint: &Rc<Endpoint>) {
         let before = *self.leadership.borrow();
         sleep(LEADER_SEARCH_DELAY).await;
-        let silent = self.silent_calls.replace(self.silent_calls.get() + 1);
-        let _silent = SilentCall(&self.silent_calls);
-        if silent == 0 {
+        let _silent = Counted::within(&self.silent_calls);
+        if self.silent_calls.get() == 1 {
             self.probe();
         }
         let is_another = |now: &Option<(Term, NodeId)>| {

@@ -23,6 +23,8 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
+use super::counter::Counted;
+
 /// Rate in bytes per second that the first attempt of a request expects.
 const UPLOAD_RATE: f64 = (512 << 10) as f64;
 
@@ -55,22 +57,10 @@ pub(super) struct Transfers {
     uploads: Cell<usize>,
 }
 
-/// Counts a large request as in transit until it is dropped.
-pub(super) struct Upload<'a>(&'a Cell<usize>);
-
-impl Drop for Upload<'_> {
-    fn drop(&mut self) {
-        self.0.set(self.0.get() - 1);
-    }
-}
-
 impl Transfers {
     /// Registers a request of `bytes`, if it is large.
-    pub(super) fn upload(&self, bytes: usize) -> Option<Upload<'_>> {
-        (bytes > LARGE_REQUEST_BYTES).then(|| {
-            self.uploads.set(self.uploads.get() + 1);
-            Upload(&self.uploads)
-        })
+    pub(super) fn upload(&self, bytes: usize) -> Option<Counted<'_>> {
+        (bytes > LARGE_REQUEST_BYTES).then(|| Counted::within(&self.uploads))
     }
 
     /// Waits for `limit`, and then for as long as the node keeps sending.

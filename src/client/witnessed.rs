@@ -21,7 +21,7 @@ use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::call::{AttemptResult, Attempts, MAX_BACKOFF, first_timeout, try_once};
+use super::call::{AttemptResult, Attempts, MAX_BACKOFF, first_timeout, try_once, with_jitter};
 use super::pool::Endpoint;
 use super::session::Session;
 use super::wire::{Message, cause_of};
@@ -226,7 +226,7 @@ impl Client {
                 }
             };
             attempts.borrow_mut().last_error = why;
-            sleep(self.inner.random.around(MAX_BACKOFF)).await;
+            sleep(with_jitter(MAX_BACKOFF)).await;
         }
     }
 }

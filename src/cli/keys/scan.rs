@@ -6,7 +6,7 @@ use bytes::Bytes;
 use serde::Serialize;
 
 use crate::Global;
-use crate::common::connection::{self, ClusterConnection, ConnectOptions, ReadOptions};
+use crate::common::connection::{self, ConnectOptions, ReadOptions};
 use crate::common::job::{Job, Needs};
 use crate::common::listing::Listing;
 use crate::common::pages::Pages;
@@ -14,9 +14,7 @@ use crate::failure::{CommandResult, Failure};
 use crate::keys::key_encoding::Encoding;
 use crate::output::{self, Format};
 use kvraft_advice::Advice;
-use kvraft_client::Range;
-use kvraft_kv::{Answer, RangeRequest};
-use kvraft_protocol::Consistency;
+use kvraft_kv::{Query, RangeRequest, prefix_end};
 use kvraft_types::{NodeId, Revision};
 
 /// List keys and values in key order
@@ -78,17 +76,14 @@ async fn run(global: &Global, command: Scan) -> CommandResult {
     let range = range(&command)?;
     let cluster = connection::connect(global, &command.reach, command.freshness.node).await?;
     let consistency = command.freshness.consistency();
-    if command.count_only {
-        return count(global, &cluster, range, consistency).await;
-    }
-    let request = RangeRequest {
-        start: range.start,
-        end: range.end,
-        limit: command.limit.unwrap_or(0),
-        keys_only: command.keys_only || global.output == Format::Name,
-        ..RangeRequest::default()
-    };
     let ReadOptions { stale, .. } = command.freshness;
+    if command.count_only {
+        let query = Query::Range(RangeRequest { count_only: true, ..range });
+        let (answer, node) = cluster.client.query(&query, consistency).await?;
+        return print_count(global, answer.count, answer.revision, stale, node);
+    }
+    let keys_only = command.keys_only || global.output == Format::Name;
+    let request = RangeRequest { limit: command.limit.unwrap_or(0), keys_only, ..range };
     let mut listing = Listing::new(global.output, command.encoding, command.keys_only, stale);
     if listing.print(Pages::new(request), &cluster, consistency).await? == 0 {
         explain_star(global, &command);
@@ -103,19 +98,6 @@ fn explain_star(global: &Global, command: &Scan) {
         let scan = global.command("scan").args(words);
         output::hint(Advice::run("a prefix needs no `*`, which is an ordinary character", scan));
     }
-}
-
-async fn count(
-    global: &Global,
-    cluster: &ClusterConnection<'_>,
-    range: Range,
-    consistency: Consistency,
-) -> CommandResult {
-    let range = Range { count_only: true, ..range };
-    let response = cluster.client.range(range, consistency).await?;
-    let Answer { count, revision, .. } = response.answer;
-    let stale = consistency == Consistency::Stale;
-    print_count(global, count, revision, stale, response.node)
 }
 
 /// Prints the number of keys.
@@ -133,14 +115,15 @@ pub fn print_count(
     Ok(0)
 }
 
-fn range(command: &Scan) -> Result<Range, Failure> {
+fn range(command: &Scan) -> Result<RangeRequest, Failure> {
     let parse = |what, text: &Option<OsString>| match text {
         Some(text) => command.encoding.parse(what, text),
         None => Ok(Bytes::new()),
     };
-    let mut range = Range::default();
+    let mut range = RangeRequest::default();
     if command.prefix.is_some() {
-        range = Range::prefix(parse("prefix", &command.prefix)?);
+        range.start = parse("prefix", &command.prefix)?;
+        range.end = prefix_end(&range.start);
     } else {
         range.start = parse("start", &command.start)?;
         range.end = parse("end", &command.end)?;

@@ -3,9 +3,9 @@
 use bytes::Bytes;
 
 use super::{Attempts, ClientError, EndpointChoice};
-use crate::Client;
+use crate::{Client, read_answer};
 use kvraft_kv::{Answer, LeaseStatus, Query, Refusal};
-use kvraft_protocol::{Consistency, LeaseRequest, Request, Response};
+use kvraft_protocol::{Consistency, LeaseRequest, Request};
 use kvraft_types::LeaseId;
 
 impl Client {
@@ -16,17 +16,8 @@ impl Client {
         let mut attempts = Attempts::new(false);
         let _turn = self.acquire_permit(&attempts).await?;
         let request = Request::Lease { id, ask: LeaseRequest::TimeToLive };
-        match self.execute(&request, EndpointChoice::Leader, &mut attempts).await?.response {
-            Response::Answer(bytes) => match Answer::decode(&bytes) {
-                Ok(Answer { refused: Some(Refusal::LeaseNotFound), .. }) => Ok(None),
-                Ok(Answer { refused: Some(why), .. }) => Err(ClientError::Refused(why.into())),
-                Ok(answer) => Ok(answer.leases.into_iter().next()),
-                Err(error) => {
-                    Err(ClientError::Refused(format!("malformed response: {error}").into()))
-                }
-            },
-            _ => Err(ClientError::Refused("the node sent an unexpected response".into())),
-        }
+        let reply = self.execute(&request, EndpointChoice::Leader, &mut attempts).await?;
+        lease_in(read_answer(reply.response))
     }
 
     /// Returns a lease as stored in the state of any replica: with the time left at its last
@@ -34,10 +25,14 @@ impl Client {
     #[doc(hidden)]
     pub async fn stale_lease(&self, id: LeaseId) -> Result<Option<LeaseStatus>, ClientError> {
         let query = Query::Lease { id, keys: false, after: Bytes::new() };
-        match self.query(&query, Consistency::Stale).await {
-            Ok((answer, _)) => Ok(answer.leases.into_iter().next()),
-            Err(error) if error.refusal() == Some(Refusal::LeaseNotFound) => Ok(None),
-            Err(error) => Err(error),
-        }
+        lease_in(self.query(&query, Consistency::Stale).await.map(|(answer, _)| answer))
+    }
+}
+
+fn lease_in(answer: Result<Answer, ClientError>) -> Result<Option<LeaseStatus>, ClientError> {
+    match answer {
+        Ok(answer) => Ok(answer.leases.into_iter().next()),
+        Err(error) if error.refusal() == Some(Refusal::LeaseNotFound) => Ok(None),
+        Err(error) => Err(error),
     }
 }

@@ -77,8 +77,7 @@ impl Client {
         choice: EndpointChoice,
         attempts: &mut Attempts,
     ) -> Result<Result<Reply, Denied>, ClientError> {
-        let inner = &*self.inner;
-        super::execute(&inner.pool, &inner.options, &inner.random, message, choice, attempts).await
+        super::execute(&self.inner.pool, &self.inner.options, message, choice, attempts).await
     }
 
     /// Returns an error without effect only if no earlier attempt may have had one.

@@ -13,8 +13,8 @@ use bytes::Bytes;
 pub use access::Access;
 use etcd::EtcdStore;
 use kvraft_client::load_generator::Target;
-use kvraft_client::{CasResponse, Client, ClientError, DeleteResponse, Range, RangeResponse};
-use kvraft_kv::{Answer, Expected, LeaseStatus, Operation, Outcome, Query, RangeRequest};
+use kvraft_client::{CasResponse, Client, ClientError, DeleteResponse};
+use kvraft_kv::{Answer, Expected, LeaseStatus, Operation, Outcome, Query};
 use kvraft_net::tls::Credentials;
 use kvraft_protocol::{Consistency, KeyValueClient};
 use kvraft_types::{LeaseId, NodeId};
@@ -123,18 +123,6 @@ impl StoreClient {
             Api::Native(client) => client.query(query, consistency).await,
             Api::Etcd(etcd) => etcd.query(query, consistency).await,
         }
-    }
-
-    pub async fn range(
-        &self,
-        range: Range,
-        consistency: Consistency,
-    ) -> Result<RangeResponse, ClientError> {
-        let Range { start, end, limit, keys_only, count_only } = range;
-        let request =
-            RangeRequest { start, end, limit, keys_only, count_only, ..Default::default() };
-        let (answer, node) = self.query(&Query::Range(request), consistency).await?;
-        Ok(RangeResponse { node, answer })
     }
 
     pub async fn grant_lease(&self, id: LeaseId, ttl: u64) -> Result<(), ClientError> {
