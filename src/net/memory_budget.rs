@@ -3,9 +3,9 @@
 //! Each call, request, response and event needs a [`Reservation`]. The [`Ledger`] decides who gets
 //! one. This module adds the lock, and the tasks' waiting.
 //!
-//! A task that waits for room holds no large reservation meanwhile, so waiters cannot block each
-//! other. While the budget is tight, clients that have stopped reading are
-//! [disconnected](crate::stall_timer), so that nobody waits behind them.
+//! The only way to wait is to [hand in](Reservation::exchange) the reservation that the work has so
+//! far, so waiters cannot block each other. While the budget is tight, clients that have stopped
+//! reading are [disconnected](crate::stall_timer), so that nobody waits behind them.
 
 use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -99,30 +99,14 @@ impl MemoryBudget {
 
     /// Reserves `bytes` in this very class, if there is room now.
     pub fn try_reserve(self: &Arc<Self>, class: Class, bytes: usize) -> Option<Reservation> {
-        Some(
-            self.reservation(self.change(|ledger| ledger.grow(Share::empty(class), class, bytes))?),
-        )
+        let mut share = Share::empty(class);
+        self.change(|ledger| ledger.grow(&mut share, class, bytes)).then(|| self.reservation(share))
     }
 
     /// Reserves `bytes` for a message of work of this class, if there is room now.
     pub fn try_hold(self: &Arc<Self>, class: Class, bytes: usize) -> Option<Reservation> {
         let mut reservation = self.nothing(class);
         reservation.try_grow(bytes).then_some(reservation)
-    }
-
-    /// Waits for room for large work. Returns `None` if a caller with this `timeout` has too little
-    /// of it left.
-    pub async fn reserve(self: Arc<Self>, bytes: usize, timeout: Duration) -> Option<Reservation> {
-        if let Some(reservation) = self.try_reserve(Class::Large, bytes) {
-            return Some(reservation);
-        }
-        let (waiter, granted) = oneshot::channel();
-        let _queued = Queued { place: self.ledger().enqueue(bytes, waiter), budget: &self };
-        self.serve_waiters();
-        match self.has_timers {
-            true => tokio::time::timeout(max_wait(timeout), granted).await.ok()?.ok(),
-            false => granted.await.ok(),
-        }
     }
 
     fn serve_waiters(self: &Arc<Self>) {
@@ -166,31 +150,42 @@ impl Drop for Queued<'_> {
 
 impl Reservation {
     pub fn bytes(&self) -> usize {
-        self.share.bytes
+        self.share.bytes()
     }
 
     pub fn class(&self) -> Class {
-        self.share.class
+        self.share.class()
     }
 
     /// Grows to hold a message of `bytes`. A small one counts as large work too if its own class is
     /// full. Returns false, and keeps the old size, if there is no room.
     pub fn try_grow(&mut self, bytes: usize) -> bool {
-        let old = self.share;
-        if bytes <= old.bytes {
-            return true;
+        let Reservation { budget, share } = self;
+        let class = share.class().of_message(bytes, &budget.limits);
+        bytes <= share.bytes()
+            || budget.change(|ledger| {
+                ledger.grow(share, class, bytes) || ledger.grow(share, Class::Large, bytes)
+            })
+    }
+
+    /// Waits for `bytes` of large work, which replace this reservation. Returns `None` if the
+    /// ledger [refuses](Ledger::enqueue) the waiter, or a caller with this `timeout` has too little
+    /// of it left.
+    pub async fn exchange(mut self, bytes: usize, timeout: Duration) -> Option<Reservation> {
+        let Reservation { budget, share } = &mut self;
+        let (waiter, granted) = oneshot::channel();
+        let place = budget.ledger().enqueue(share, bytes, waiter)?;
+        let _queued = Queued { budget, place };
+        budget.serve_waiters();
+        match budget.has_timers {
+            true => tokio::time::timeout(max_wait(timeout), granted).await.ok()?.ok(),
+            false => granted.await.ok(),
         }
-        let class = old.class.of_message(bytes, &self.budget.limits);
-        let grown = self.budget.change(|ledger| {
-            ledger.grow(old, class, bytes).or_else(|| ledger.grow(old, Class::Large, bytes))
-        });
-        self.share = grown.unwrap_or(old);
-        grown.is_some()
     }
 
     pub fn shrink(&mut self, bytes: usize) {
         let mut ledger = self.budget.ledger();
-        self.share = ledger.shrink(self.share, bytes);
+        ledger.shrink(&mut self.share, bytes);
         let has_waiters = ledger.has_waiters();
         drop(ledger);
         if has_waiters {
@@ -225,7 +220,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn waiters_are_served_when_there_is_room_and_may_give_up() {
         let (budget, mut held) = nearly_full();
-        let mut waiters = [3, 3, 8].map(|size| budget.clone().reserve(size * MIB, TIMEOUT).boxed());
+        let mut waiters = [3, 3, 8]
+            .map(|size| budget.nothing(Class::Large).exchange(size * MIB, TIMEOUT).boxed());
         assert!(waiters.iter_mut().all(|waiter| waiter.now_or_never().is_none()));
         let [first, second, mut third] = waiters;
         drop(first);
@@ -242,7 +238,7 @@ mod tests {
     async fn a_wait_ends_while_its_caller_can_still_get_the_refusal() {
         let (budget, _held) = nearly_full();
         let began = Instant::now();
-        assert!(budget.clone().reserve(2 * MIB, TIMEOUT).await.is_none());
+        assert!(budget.nothing(Class::Large).exchange(2 * MIB, TIMEOUT).await.is_none());
         assert_eq!(began.elapsed(), Duration::from_secs(9));
         assert!(!budget.ledger().has_waiters());
     }
@@ -272,7 +268,8 @@ mod tests {
         let work = || {
             let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
             for _ in 0..2000 {
-                let _held = runtime.block_on(budget.clone().reserve(8 * MIB, TIMEOUT));
+                let _held =
+                    runtime.block_on(budget.nothing(Class::Large).exchange(8 * MIB, TIMEOUT));
                 assert!((8 * MIB..=16 * MIB).contains(&budget.used()));
             }
         };

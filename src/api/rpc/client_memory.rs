@@ -21,6 +21,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use futures::{AsyncRead, FutureExt};
 
+use kvraft_limits::ledger::Class;
 use kvraft_net::memory_budget::{MemoryBudget, Reservation, SMALL_BYTES};
 use kvraft_net::pacer::Pacer;
 use kvraft_net::stall_timer::StallTimer;
@@ -130,11 +131,11 @@ impl<R: AsyncRead + Unpin> ReservingReader<R> {
         let bytes = ready!(self.poll_table(cx))?;
         if (SMALL_BYTES..=self.max_message_bytes).contains(&bytes) {
             let room = self.awaited_room.get_or_insert_with(|| {
-                let budget = Arc::clone(&self.memory.budget);
+                let nothing = self.memory.budget.nothing(Class::Large);
                 let pacer = self.memory.pacer.clone();
                 async move {
                     // The server copies the request out of its message.
-                    let room = budget.reserve(2 * bytes, ROOM_TIMEOUT).await;
+                    let room = nothing.exchange(2 * bytes, ROOM_TIMEOUT).await;
                     pacer.turn(bytes).await;
                     room
                 }
@@ -196,7 +197,6 @@ mod tests {
     use futures::AsyncReadExt;
 
     use super::*;
-    use kvraft_limits::ledger::Class;
 
     /// Returns a serialized message of several segments.
     fn message(bytes: u32) -> Vec<u8> {

@@ -14,6 +14,7 @@ use kvraft_config::AuditLevel;
 use kvraft_kv::StateMachine;
 use kvraft_kv::auth::{AuthError, AuthOperation, Caller, Envelope, PasswordHash, Requirement};
 use kvraft_kv::version::AUTH_VERSION;
+use kvraft_limits::max_wait;
 use kvraft_protocol::{LeaseRequest, MemberRequest, Request, Response};
 use kvraft_text::unix_millis;
 use kvraft_types::{LeaseId, LogIndex};
@@ -45,6 +46,20 @@ impl Access {
         self.connection.check_local_user()?;
         let admitted = self.meter.as_ref().map_or(Ok(()), |meter| meter.admit());
         admitted.map_err(|exceeded| self.refuse(action, None, AccessError::Limit(exceeded)))
+    }
+
+    /// Same as [`Access::admit`], but first waits for the caller's rates, within its `timeout`.
+    pub async fn admit_stream(
+        &self,
+        action: Action<'_>,
+        timeout: Duration,
+    ) -> Result<(), AccessError> {
+        if let Some(meter) = &self.meter
+            && tokio::time::timeout(max_wait(timeout), meter.wait_for_admission()).await.is_ok()
+        {
+            return self.connection.check_local_user();
+        }
+        self.admit(action)
     }
 
     /// Counts a watch against the caller's limit, for as long as the permit exists.

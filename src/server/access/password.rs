@@ -1,14 +1,23 @@
 //! Hashes of passwords. Each takes tens of milliseconds, so other threads compute them.
+//!
+//! In a long queue, the newest waiter goes first. Otherwise an overloaded node finishes no login:
+//!
+//! 1. The queue grows until its oldest waiter is about to give up.
+//! 2. That waiter's hash begins, and its caller leaves before the hash is done.
+//!
+//! A caller that leaves or runs out of time drops its future, and with it its place in the queue.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use argon2::{Algorithm, Argon2, Params, Version};
 use sha2::{Digest, Sha256};
-use tokio::sync::Semaphore;
+use tokio::sync::{Notify, Semaphore};
 
+use super::connection::invalid;
 use super::{AccessError, bcrypt_hash};
 use kvraft_kv::auth::PasswordHash;
+use kvraft_limits::max_wait;
 use kvraft_protocol::{RefusalReason, Response};
 
 /// Cost of a new hash: the minimum that OWASP recommends for Argon2id.
@@ -19,13 +28,22 @@ const PASSES: u32 = 2;
 /// than two cores.
 const MAX_CONCURRENT: usize = 2;
 
+/// Number of unfinished hashes up to which they begin in the order of their arrival.
+const SHORT_QUEUE: usize = 16;
+
+/// Retry delay for a caller whose turn has not come.
+const RETRY_AFTER_MILLIS: u32 = 100;
+
 pub(super) struct PasswordHasher {
     permits: Arc<Semaphore>,
+    /// Each unfinished hash holds a clone.
+    permit_returned: Arc<Notify>,
 }
 
 impl Default for PasswordHasher {
     fn default() -> PasswordHasher {
-        PasswordHasher { permits: Arc::new(Semaphore::new(MAX_CONCURRENT)) }
+        let permits = Arc::new(Semaphore::new(MAX_CONCURRENT));
+        PasswordHasher { permits, permit_returned: Arc::default() }
     }
 }
 
@@ -57,22 +75,30 @@ impl PasswordHasher {
         timeout: Duration,
         work: impl FnOnce() -> Option<PasswordHash> + Send + 'static,
     ) -> Result<PasswordHash, AccessError> {
-        let refused = |why, message: &str| {
-            AccessError::Replica(Response::Refused { why, message: message.to_owned() })
+        let permit_returned = Arc::clone(&self.permit_returned);
+        let turn = async {
+            loop {
+                match Arc::clone(&self.permits).try_acquire_owned() {
+                    Ok(permit) => return permit,
+                    Err(_) => permit_returned.notified().await,
+                }
+            }
         };
-        let permit = tokio::time::timeout(timeout, Arc::clone(&self.permits).acquire_owned()).await;
-        let Ok(Ok(permit)) = permit else {
-            return Err(refused(
-                RefusalReason::TimedOut,
-                "the login timed out behind other logins",
-            ));
+        let Ok(permit) = tokio::time::timeout(max_wait(timeout), turn).await else {
+            let why = RefusalReason::Busy { retry_after_millis: RETRY_AFTER_MILLIS };
+            let message = "this node has more logins than it can check".to_owned();
+            return Err(AccessError::Replica(Response::Refused { why, message }));
         };
         let hashed = tokio::task::spawn_blocking(move || {
-            let _permit = permit;
-            work()
+            let hash = work();
+            drop(permit);
+            match Arc::strong_count(&permit_returned) > SHORT_QUEUE {
+                true => permit_returned.notify_last(),
+                false => permit_returned.notify_one(),
+            }
+            hash
         });
-        let hash = hashed.await.ok().flatten();
-        hash.ok_or_else(|| refused(RefusalReason::Invalid, "the password cannot be hashed"))
+        hashed.await.ok().flatten().ok_or_else(|| invalid("the password cannot be hashed"))
     }
 }
 
@@ -92,3 +118,6 @@ fn hash_like(password: &str, other: &PasswordHash) -> Option<PasswordHash> {
     argon2.hash_password_into(password.as_bytes(), &other.salt, &mut hashed.hash).ok()?;
     Some(hashed)
 }
+
+#[cfg(test)]
+mod tests;

@@ -3,7 +3,8 @@
 //! # The rule
 //! Each call needs a share of the node's [budget](kvraft_net::memory_budget). Its method, and the
 //! other calls of its connection, decide [how soon](kvraft_limits::ledger) it is refused. Most
-//! calls need nothing else. A larger message needs a reservation of its own:
+//! calls need nothing else. For larger messages a call has one reservation, its *room*, which its
+//! response takes over from its request. So a call cannot keep one while it waits for another.
 //!
 //! | message | is reserved | if there is no room |
 //! |---|---|---|
@@ -63,8 +64,7 @@ pub struct CallPermit {
     pub method: MethodKind,
     /// Time for which the caller waits.
     pub timeout: Duration,
-    request: Mutex<Option<Reservation>>,
-    response: Mutex<Option<Reservation>>,
+    room: Mutex<Option<Reservation>>,
     is_unary: AtomicBool,
     memory: Reservation,
 }
@@ -122,8 +122,7 @@ impl Admission {
             connection: Arc::clone(self),
             method,
             timeout,
-            request: Mutex::default(),
-            response: Mutex::default(),
+            room: Mutex::default(),
             is_unary: AtomicBool::new(false),
             memory,
         }))
@@ -174,20 +173,28 @@ impl CallPermit {
         done.await.map_err(|error| Status::internal(error.to_string()))
     }
 
-    /// Reserves room for a request of this length, unless the call has it already.
-    pub fn hold_request(&self, length: usize) -> Result<(), Status> {
-        self.hold(&self.request, length)
+    /// Grows the room for a message of this length. The call must have had no effect.
+    pub fn hold(&self, bytes: usize) -> Result<(), Status> {
+        let fits = self.is_included(bytes)
+            || lock(&self.room).get_or_insert_with(|| self.no_room()).try_grow(bytes);
+        if fits { Ok(()) } else { Err(self.method.refusal()) }
     }
 
-    /// Same as [`CallPermit::hold_request`], but waits for room. Up to `window` bytes of the
-    /// request arrive meanwhile.
+    /// Returns the room that a message of this length does not need.
+    pub fn keep_only(&self, bytes: usize) {
+        match &mut *lock(&self.room) {
+            Some(room) if !self.is_included(bytes) => room.shrink(bytes),
+            room => *room = None,
+        }
+    }
+
+    /// Waits for room for a request. Up to `window` bytes of it arrive meanwhile.
     pub async fn wait_for_request(&self, length: usize, window: usize) -> Result<(), Status> {
-        if self.hold_request(length).is_ok() {
+        if self.hold(length).is_ok() {
             return Ok(());
         }
-        let arriving = self.budget().try_reserve(Class::Arriving, length.min(window));
-        let _arriving = arriving.ok_or_else(|| self.method.refusal())?;
-        Box::pin(self.wait_for_room(&self.request, length)).await
+        self.replace_room(self.budget().try_reserve(Class::Waiting, length.min(window)))?;
+        Box::pin(self.wait_for_room(length)).await
     }
 
     /// Waits for the next `part` of a request of this length. Refuses a large request whose client
@@ -207,36 +214,22 @@ impl CallPermit {
         }
     }
 
-    pub fn release_request(&self) {
-        lock(&self.request).take();
-    }
-
-    /// Reserves room for the response to a call that has had no effect.
-    pub fn hold_response(&self, bytes: usize) -> Result<(), Status> {
-        self.hold(&self.response, bytes)
-    }
-
-    /// Reserves room for the result of a write.
+    /// Grows the room for the result of a write.
     pub fn hold_result(&self, bytes: usize) -> Result<(), Status> {
-        if self.hold_response(bytes).is_err() {
-            let room = self.budget().try_reserve(Class::Output, bytes);
-            *lock(&self.response) = Some(room.ok_or_else(|| self.method.refusal())?);
-        }
-        Ok(())
+        let as_output = |_| self.replace_room(self.budget().try_reserve(Class::Output, bytes));
+        self.hold(bytes).or_else(as_output)
     }
 
     /// Waits for room for the result of a write that has not begun.
     pub async fn expect_result(&self, bytes: usize) -> Result<(), Status> {
-        // Such a call must not wait. Its result takes the room of its request instead.
-        let is_large = lock(&self.request).as_ref().is_some_and(|own| own.class() == Class::Large);
-        if is_large || self.hold_result(bytes).is_ok() {
+        if self.hold_result(bytes).is_ok() {
             return Ok(());
         }
-        Box::pin(self.wait_for_room(&self.response, bytes)).await
+        Box::pin(self.wait_for_room(bytes)).await
     }
 
     /// Returns an answer for which the call holds room. If there is none, it drops the answer,
-    /// waits, and reads again. So a read that waits takes no memory.
+    /// waits, and reads again. So a read that waits keeps only its request.
     pub async fn read_with_room<A>(
         &self,
         size: impl Fn(&A) -> usize,
@@ -246,14 +239,14 @@ impl CallPermit {
         loop {
             let answer = read().await?;
             let bytes = size(&answer);
-            match self.hold_response(bytes) {
+            match self.hold(bytes) {
                 Ok(()) => return Ok(answer),
                 Err(refusal) if has_waited => return Err(refusal),
                 Err(_) => drop(answer),
             }
             // The range may grow in the meantime.
             let wanted = bytes + bytes / 8;
-            Box::pin(self.wait_for_room(&self.response, wanted)).await?;
+            Box::pin(self.wait_for_room(wanted)).await?;
             has_waited = true;
         }
     }
@@ -267,24 +260,23 @@ impl CallPermit {
         self.is_unary.load(Ordering::Relaxed)
     }
 
-    fn hold(&self, place: &Mutex<Option<Reservation>>, bytes: usize) -> Result<(), Status> {
-        let nothing = || self.budget().nothing(self.memory.class());
-        let is_included = bytes <= self.limits().call_bytes / INCLUDED_DIVISOR;
-        match is_included || lock(place).get_or_insert_with(nothing).try_grow(bytes) {
-            true => Ok(()),
-            false => Err(self.method.refusal()),
-        }
+    fn is_included(&self, bytes: usize) -> bool {
+        bytes <= self.limits().call_bytes / INCLUDED_DIVISOR
     }
 
-    async fn wait_for_room(
-        &self,
-        place: &Mutex<Option<Reservation>>,
-        bytes: usize,
-    ) -> Result<(), Status> {
-        lock(place).take();
-        let room = Arc::clone(self.budget()).reserve(bytes, self.timeout).await;
-        *lock(place) = Some(room.ok_or_else(|| self.method.refusal())?);
+    fn no_room(&self) -> Reservation {
+        self.budget().nothing(self.memory.class())
+    }
+
+    /// Refuses the call if there is no `room`.
+    fn replace_room(&self, room: Option<Reservation>) -> Result<(), Status> {
+        *lock(&self.room) = Some(room.ok_or_else(|| self.method.refusal())?);
         Ok(())
+    }
+
+    async fn wait_for_room(&self, bytes: usize) -> Result<(), Status> {
+        let held = lock(&self.room).take().unwrap_or_else(|| self.no_room());
+        self.replace_room(held.exchange(bytes, self.timeout).await)
     }
 }
 

@@ -12,7 +12,7 @@ use super::backend::Backend;
 use super::call::Call;
 use super::header::current_header;
 use super::response::GrpcResponse;
-use super::status::denied;
+use super::status::{denied, retry_later};
 use kvraft_access::{Access, AccessError, Action};
 use kvraft_kv::auth::{
     AuthError, AuthOperation, AuthStore, PasswordHash, Permission, PermissionKind, ROOT,
@@ -97,7 +97,11 @@ impl Auth {
         pb::AuthenticateRequest { name, password }: pb::AuthenticateRequest,
         timeout: Duration,
     ) -> Result<pb::AuthenticateResponse, Status> {
-        let token = self.access.connection.log_in(name, password, timeout).await.map_err(denied)?;
+        let token = match self.access.connection.log_in(name, password, timeout).await {
+            // Tokens expire, so there will be room again.
+            Err(AccessError::Denied(AuthError::TooMany)) => return Err(retry_later()),
+            token => token.map_err(denied)?,
+        };
         Ok(pb::AuthenticateResponse { header: self.header(), token })
     }
 

@@ -188,9 +188,9 @@ impl Call {
             size.set(message.encoded_len());
             self.meter.iter().for_each(|meter| meter.count_bytes(size.get()));
             let answer = answer(message, timeout).await?;
-            self.permit.release_request();
             self.permit.pace(answer.copied_bytes()).await;
             let answer = answer.into_response(&self.permit)?;
+            self.permit.keep_only(answer.remaining());
             self.permit.mark_unary();
             self.meter.iter().for_each(|meter| meter.count_bytes(answer.remaining()));
             Ok(response::unary(answer))
@@ -265,7 +265,7 @@ fn within_budget<A: Reply + Send>(
         let Some(message) = messages.recv().await.transpose()? else { return Ok(None) };
         let mut memory = None;
         if let bytes @ SMALL_BYTES.. = message.copied_bytes() {
-            let room = Arc::clone(&budget).reserve(bytes, TIMEOUT).await;
+            let room = budget.nothing(Class::Large).exchange(bytes, TIMEOUT).await;
             memory = Some(room.ok_or_else(status::retry_later)?);
         }
         let mut framed = message.framed()?;

@@ -91,8 +91,7 @@ impl DirectCall {
 }
 
 fn respond(answer: impl Reply, permit: &CallPermit) -> Result<Framed, Status> {
-    permit.release_request();
-    answer.into_response(permit)
+    answer.into_response(permit).inspect(|response| permit.keep_only(response.remaining()))
 }
 
 /// Stream of watches. It gets new changes when its hub [steps](crate::watch::Hub::step).

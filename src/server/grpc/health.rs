@@ -1,26 +1,34 @@
 //! `grpc.health.v1.Health`: reports the server as healthy whenever it can answer.
 //!
-//! The status of Maintenance or a read shows the health of the *cluster*. As in etcd, the only
-//! service name is the empty one, which denotes the whole server.
+//! As in etcd, the empty service name denotes the whole server. A check of [`QUORUM`] succeeds once
+//! a quorum has confirmed this node's state. Unlike a read, it needs no user.
 
 use tonic::Status;
 
 use super::call::{Call, reply};
 use super::response::GrpcResponse;
+use super::status::denied;
+use kvraft_access::Access;
 use kvraft_schema::pb::grpc::health::v1 as pb;
 use kvraft_schema::pb::grpc::health::v1::health_check_response::ServingStatus;
 
-pub struct Health;
+const QUORUM: &str = "kvraft.quorum";
+
+pub struct Health {
+    pub access: Access,
+}
 
 impl Health {
     pub async fn route(self, method: &str, call: Call) -> Option<GrpcResponse> {
         Some(match method {
             "Check" => {
-                call.unary(async |request: pb::HealthCheckRequest, _| {
-                    match request.service.is_empty() {
-                        true => Ok(answer(ServingStatus::Serving)),
-                        false => Err(Status::not_found("unknown service")),
+                call.unary(async move |request: pb::HealthCheckRequest, timeout| {
+                    match request.service.as_str() {
+                        "" => {}
+                        QUORUM => self.access.connection.catch_up(timeout).await.map_err(denied)?,
+                        _ => return Err(Status::not_found("unknown service")),
                     }
+                    Ok(answer(ServingStatus::Serving))
                 })
                 .await
             }

@@ -7,12 +7,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tonic::{Code, Status};
+use tonic::Status;
 
 use super::backend::Backend;
-use super::status;
-use super::watch::{EventList, KeyRange, Subscription, WatchRefusal};
-use kvraft_kv::{KeyValue, Refusal};
+use super::watch::{EventList, KeyRange, Subscription};
+use kvraft_kv::KeyValue;
 use kvraft_types::Revision;
 
 /// Observed keys, with changes that have arrived but are not yet delivered.
@@ -42,8 +41,7 @@ impl KeyWatcher {
         after: Revision,
     ) -> Result<KeyWatcher, Status> {
         let range = range.ok_or_else(|| Status::internal("etcdserver: the key range is empty"))?;
-        let changes = backend.hub().watch(range, Some(Revision(after.0 + 1)));
-        let changes = changes.map_err(|why| refusal_status(&why))?;
+        let changes = backend.hub().watch(range, Some(Revision(after.0 + 1)))?;
         Ok(KeyWatcher { changes, pending: None })
     }
 
@@ -76,13 +74,5 @@ impl KeyWatcher {
                 Err(_) => return KeyEvent::Compacted,
             }
         }
-    }
-}
-
-fn refusal_status(why: &WatchRefusal) -> Status {
-    match why {
-        WatchRefusal::TooMany => Status::new(Code::ResourceExhausted, format!("kvraft: {why}")),
-        WatchRefusal::Repairing => status::no_leader(),
-        WatchRefusal::NoHistory => status::from_refusal(Refusal::UnknownVersion),
     }
 }

@@ -16,8 +16,8 @@ use bytes::{Buf, Bytes};
 use flate2::read::GzDecoder;
 use http::{HeaderMap, HeaderName};
 use http_body_util::BodyExt;
-use tonic::Status;
 use tonic::body::Body;
+use tonic::{Code, Status};
 
 use super::admission::CallPermit;
 use super::{status, txn_size};
@@ -75,7 +75,7 @@ impl RequestBody {
         let Some(prefix) = self.receive().await? else { return Ok(None) };
         self.permit.pace(prefix.length).await;
         let message = self.decode(prefix);
-        self.permit.release_request();
+        self.permit.keep_only(0);
         message.map(Some)
     }
 
@@ -122,8 +122,11 @@ impl RequestBody {
             self.body = None;
             return Ok(false);
         };
-        // The body of a call fails only if its client has reset the stream or left.
-        let frame = frame.map_err(|error| Status::cancelled(error.message()))?;
+        // Unless the gateway had no room for a message, the client has reset the stream or left.
+        let frame = frame.map_err(|error| match error.code() {
+            Code::Unavailable => error,
+            _ => Status::cancelled(error.message()),
+        })?;
         if let Ok(data) = frame.into_data()
             && !data.is_empty()
         {
@@ -140,7 +143,7 @@ impl RequestBody {
         message.advance(PREFIX_BYTES);
         if prefix.is_compressed {
             message = decompress(&message, max_message_bytes(self.permit.limits()))?;
-            self.permit.hold_request(message.len())?;
+            self.permit.hold(message.len())?;
         }
         if TypeId::of::<M>() == TypeId::of::<TxnRequest>() {
             txn_size::check(&message, self.permit.limits().max_txn_ops)?;
@@ -313,13 +316,13 @@ mod tests {
         );
         let bomb = compressed(&vec![0; MAX_MESSAGE_BYTES + 1]);
         let refused = received_with(&headers, vec![bomb]).unwrap_err();
-        assert_eq!(refused.code(), tonic::Code::ResourceExhausted, "{refused}");
+        assert_eq!(refused.code(), Code::ResourceExhausted, "{refused}");
         let torn = [&[1, 0, 0, 0, 9][..], &message[5..14]].concat();
         let refused = received_with(&headers, vec![torn.into()]).unwrap_err();
-        assert_eq!(refused.code(), tonic::Code::Internal, "{refused}");
+        assert_eq!(refused.code(), Code::Internal, "{refused}");
         headers.insert("grpc-encoding", HeaderValue::from_static("snappy"));
         let refused = received_with(&headers, vec![message]).unwrap_err();
-        assert_eq!(refused.code(), tonic::Code::Unimplemented, "{refused}");
+        assert_eq!(refused.code(), Code::Unimplemented, "{refused}");
     }
 
     #[test]
@@ -338,14 +341,14 @@ mod tests {
         let twice = [&whole[..], &whole[..]].concat();
         let compressed = [&[1][..], &whole[1..]].concat();
         for (bytes, code, text) in [
-            (vec![], tonic::Code::Internal, "Missing request message."),
-            (whole[..700].to_vec(), tonic::Code::Internal, "Unexpected EOF"),
-            (whole[..3].to_vec(), tonic::Code::Internal, "Unexpected EOF"),
-            (twice, tonic::Code::Internal, "more than one message"),
-            (compressed, tonic::Code::Internal, "compressed-flag"),
-            (vec![9; 20], tonic::Code::Internal, "invalid compression flag: 9"),
-            (large, tonic::Code::ResourceExhausted, "larger than max (2097153 vs. 2097152)"),
-            (vec![0, 0, 0, 0, 1, 0xff], tonic::Code::Internal, "error unmarshalling request"),
+            (vec![], Code::Internal, "Missing request message."),
+            (whole[..700].to_vec(), Code::Internal, "Unexpected EOF"),
+            (whole[..3].to_vec(), Code::Internal, "Unexpected EOF"),
+            (twice, Code::Internal, "more than one message"),
+            (compressed, Code::Internal, "compressed-flag"),
+            (vec![9; 20], Code::Internal, "invalid compression flag: 9"),
+            (large, Code::ResourceExhausted, "larger than max (2097153 vs. 2097152)"),
+            (vec![0, 0, 0, 0, 1, 0xff], Code::Internal, "error unmarshalling request"),
         ] {
             let refused = received(vec![bytes.into()]).unwrap_err();
             assert_eq!(refused.code(), code, "{refused}");

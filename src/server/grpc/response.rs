@@ -38,7 +38,7 @@ pub trait Reply: Sized {
     /// Encodes the response to a unary call, and reserves room for it.
     fn into_response(self, permit: &CallPermit) -> Result<Framed, Status> {
         let response = self.framed()?;
-        permit.hold_response(response.remaining())?;
+        permit.hold(response.remaining())?;
         Ok(response)
     }
 }

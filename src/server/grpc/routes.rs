@@ -67,7 +67,7 @@ impl Routes {
         let mut call = Call { head, body, backend, tracker, limit, permit, meter: None };
         let admitted = tokio::select! {
             biased;
-            admitted = self.admit(service, method, &call.head, call.permit.timeout) => admitted,
+            admitted = self.admit(service, method, &call.head, &call.permit) => admitted,
             // The library would keep the request of a waiting call outside the budget.
             Err(status) = call.body.receive() => Err(status),
         };
@@ -95,7 +95,7 @@ impl Routes {
         service: &str,
         method: &str,
         call: &CallHead,
-        timeout: Duration,
+        permit: &CallPermit,
     ) -> Result<Access, Status> {
         if call.is_for_another_cluster(&*self.backend) {
             return Err(status::another_cluster());
@@ -114,7 +114,7 @@ impl Routes {
         if (service, method) == ("etcdserverpb.Cluster", "MemberList") {
             self.startup_grace.wait_for_member_names(&*self.backend).await;
         }
-        self.identify(service, method, call, timeout).await.map_err(denied)
+        self.identify(service, method, call, permit).await.map_err(denied)
     }
 
     /// Identifies the caller and checks its limits, and the rights that do not depend on the
@@ -124,7 +124,7 @@ impl Routes {
         service: &str,
         method: &str,
         call: &CallHead,
-        timeout: Duration,
+        permit: &CallPermit,
     ) -> Result<Access, AccessError> {
         if call.0.extensions.get::<InternalCall>().is_some() {
             return Ok(self.access.as_system());
@@ -133,6 +133,7 @@ impl Routes {
         if method == "Authenticate" || service.starts_with("grpc.") {
             return Ok(self.access.without_token());
         }
+        let timeout = permit.timeout;
         // An operator needs these two most when there is no leader.
         if !matches!(method, "Status" | "MemberList") {
             self.access.wait_to_serve(timeout).await?;
@@ -142,7 +143,10 @@ impl Routes {
             token => self.access.identify(token, timeout).await?,
         };
         let action = Action::Call(method);
-        access.admit(action)?;
+        match permit.method.is_subscription {
+            true => Box::pin(access.admit_stream(action, timeout)).await?,
+            false => access.admit(action)?,
+        }
         match (service, method) {
             ("etcdserverpb.Maintenance", "Status" | "Alarm") | ("etcdserverpb.Cluster", _) => {
                 // Not `require`: a node that has no state still reports its status and members.
@@ -176,7 +180,7 @@ async fn route_beyond_keys(
         }
         "etcdserverpb.Watch" => WatchService { backend, access }.route(method, call).await,
         "etcdserverpb.Auth" => Auth { backend, access }.route(method, call).await,
-        "grpc.health.v1.Health" => Health.route(method, call).await,
+        "grpc.health.v1.Health" => Health { access }.route(method, call).await,
         "grpc.reflection.v1.ServerReflection" | "grpc.reflection.v1alpha.ServerReflection" => {
             Reflection.route(method, call).await
         }

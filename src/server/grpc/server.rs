@@ -42,7 +42,6 @@ use super::startup_grace::StartupGrace;
 use super::write_batcher::WriteBatcher;
 use kvraft_access::{ConnectionAccess, ThreadAccess};
 use kvraft_config::gateway_errors::GatewayErrors;
-use kvraft_limits::Limits;
 use kvraft_net::connection_limit::{Connection, Connections};
 use kvraft_net::memory_budget::MemoryBudget;
 use kvraft_net::tls::{Acceptor, MaybeTlsStream, Protocol, Remote, is_native};
@@ -79,14 +78,8 @@ pub struct GrpcLimits {
     /// Time without a call after which a connection may have to make room.
     pub idle: Duration,
     /// Maximum number of calls in flight on one connection. A call counts until its answer is
-    /// taken. Clients queue further calls without an error, so it should exceed `all_streams`.
+    /// taken. Clients queue further calls without an error, so it should exceed the budget's calls.
     pub streams: u32,
-    /// Maximum number of calls in flight on all connections together. A quarter more are kept for
-    /// modest clients, and for calls that free something.
-    pub all_streams: usize,
-    /// Three quarters of the memory for all connections. A node's server ignores this, and shares
-    /// the budget of the node.
-    pub unread: u32,
     /// Time limit for a call, from its first byte to its answer. Also ends calls whose message
     /// remains incomplete.
     pub call: Duration,
@@ -108,8 +101,6 @@ impl Default for GrpcLimits {
             connections: 1024,
             idle: Duration::from_secs(10),
             streams: 32_768,
-            all_streams: Limits::DEFAULT.calls,
-            unread: 256 << 20,
             call: Duration::from_secs(30),
             ping: Duration::from_secs(60),
             pong: Duration::from_secs(20),
@@ -145,19 +136,17 @@ pub struct Server {
 impl Server {
     pub fn new(
         limits: GrpcLimits,
+        budget: Arc<MemoryBudget>,
         backends: Backends,
         metrics: MetricsPage,
         call_metrics: Rc<CallMetrics>,
     ) -> Server {
-        let memory_bytes = limits.unread as usize / 3 * 4;
-        let own = Limits { memory_bytes, calls: limits.all_streams, ..Limits::DEFAULT };
-        let admission = AdmissionControl::new(MemoryBudget::within(own));
         let (startup_grace, offloader) = (Rc::new(StartupGrace::start()), Rc::default());
         Server {
             connections: Connections::new(limits.connections, limits.idle),
             limits,
             backends,
-            admission,
+            admission: AdmissionControl::new(budget),
             metrics: Rc::new(move || ready(metrics()).boxed_local()),
             call_metrics,
             startup_grace,
@@ -175,11 +164,6 @@ impl Server {
     /// Chooses the form of the errors that the gateway sends.
     pub fn with_gateway_errors(self, gateway_errors: GatewayErrors) -> Server {
         Server { gateway_errors, ..self }
-    }
-
-    /// Makes the server share `budget` with the other parts of its node.
-    pub fn with_budget(self, budget: Arc<MemoryBudget>) -> Server {
-        Server { admission: AdmissionControl::new(budget), ..self }
     }
 
     /// Makes [`Server::serve`] also accept the origins and host names in `policy`.

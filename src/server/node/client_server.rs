@@ -87,7 +87,7 @@ pub struct ClientServer {
     /// Permit for the one call of `nextLeader` that may wait.
     leader_wait: Semaphore,
     /// Holds the memory of answers until they are sent.
-    memory: Option<Rc<ConnectionMemory>>,
+    memory: Rc<ConnectionMemory>,
 }
 
 /// Response that is about to be returned.
@@ -111,20 +111,12 @@ impl ClientServer {
         remote: Remote,
     ) -> (capnp::capability::Client, Option<Rc<ConnectionMemory>>) {
         let InFlightRequests { budget, pacer, .. } = &*services.in_flight;
-        let memory = Some(ConnectionMemory::new(budget.clone(), pacer.clone()));
-        (ClientServer::create(services, remote, memory.clone()), memory)
-    }
-
-    fn create(
-        services: Rc<ClientServices>,
-        remote: Remote,
-        memory: Option<Rc<ConnectionMemory>>,
-    ) -> capnp::capability::Client {
+        let memory = ConnectionMemory::new(budget.clone(), pacer.clone());
         let share = Rc::default();
         let access = services.access_of("native", remote, Rc::clone(&share));
-        let server =
-            ClientServer { services, share, access, leader_wait: Semaphore::new(1), memory };
-        capnp_rpc::new_client::<schema::Client, _>(server).client
+        let leader_wait = Semaphore::new(1);
+        let server = ClientServer { services, share, access, leader_wait, memory: memory.clone() };
+        (capnp_rpc::new_client::<schema::Client, _>(server).client, Some(memory))
     }
 
     fn write_hello(&self, hello: &Hello, mut to: hello::Builder<'_>) {
@@ -136,8 +128,8 @@ impl ClientServer {
     /// Writes a response into a return, and passes its memory to the connection.
     fn write_reply(&self, reply: Reply, to: response::Builder<'_>) {
         client_messages::write_response(&reply.response, to);
-        if let (Some(connection), Some(memory)) = (&self.memory, reply.memory) {
-            connection.hold_until_sent(memory);
+        if let Some(memory) = reply.memory {
+            self.memory.hold_until_sent(memory);
         }
     }
 

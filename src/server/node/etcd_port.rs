@@ -111,8 +111,8 @@ impl<C: WireFormat, D: Disk + 'static> EtcdPort<'_, C, D> {
 
     fn server(&self, backends: Backends, page: MetricsPage) -> Server {
         let node = self.node;
-        Server::new(GrpcLimits::default(), backends, page, node.calls.clone())
-            .with_budget(node.in_flight.budget.clone())
+        let budget = node.in_flight.budget.clone();
+        Server::new(GrpcLimits::default(), budget, backends, page, node.calls.clone())
             .with_gateway_errors(node.config.clients.gateway_errors)
             .with_policy(node.security.origin_policy(&node.config))
             .with_native(self.native.clone())

@@ -14,6 +14,9 @@
 //! Large work that does not fit waits. A small waiter overtakes a large one, until as many bytes
 //! have been granted as the large one asks for. This is fair queueing (Demers et al. 1989).
 //!
+//! Only [`Class::Large`] is waited for, its reserve fits any one claim, and a waiter holds none of
+//! it ([`Ledger::enqueue`]). So the first waiter is served once the running work has ended.
+//!
 //! # Caveats
 //! One claim counts as at most a quarter of the budget, so that a list of the whole store can be
 //! served. Such a list shares its bytes with the store.
@@ -43,8 +46,8 @@ pub enum Class {
     Busy,
     /// Small events, and the result of a write that has been applied.
     Output,
-    /// First bytes of a request that waits for room.
-    Arriving,
+    /// Request, or its first bytes, whose call waits for room.
+    Waiting,
     /// Large request, response or list of events.
     Large,
     /// Stream, wait for a lock, or watch of a client that has few others.
@@ -99,17 +102,26 @@ impl Class {
     }
 }
 
-/// Part of the budget that has been granted.
-#[derive(Clone, Copy, Debug)]
+/// Part of the budget that has been granted. It cannot be copied, so it returns only once.
+#[derive(Debug)]
 pub struct Share {
-    pub class: Class,
-    pub bytes: usize,
+    class: Class,
+    bytes: usize,
+    /// True if it counts as an open call while it has bytes.
     is_call: bool,
 }
 
 impl Share {
     pub fn empty(class: Class) -> Share {
         Share { class, bytes: 0, is_call: false }
+    }
+
+    pub fn class(&self) -> Class {
+        self.class
+    }
+
+    pub fn bytes(&self) -> usize {
+        self.bytes
     }
 }
 
@@ -125,7 +137,13 @@ pub struct Place {
 #[derive(Debug)]
 pub struct Ledger<W> {
     limit: usize,
+    /// Highest limit since the ledger was last empty. The sum of `used` never exceeds it.
+    ceiling: usize,
+    /// Sum of the shares of each class.
     used: [usize; CLASSES],
+    /// Number of each class's shares that have bytes. It is zero exactly if `used` is.
+    shares: [usize; CLASSES],
+    /// Number of those shares that are calls, so at most the sum of `shares`.
     calls: usize,
     waiters: BTreeMap<Place, (usize, W)>,
     /// Sum of the bytes that large work has ever been granted.
@@ -135,8 +153,16 @@ pub struct Ledger<W> {
 
 impl<W> Ledger<W> {
     pub fn new(limit: usize) -> Ledger<W> {
-        let waiters = BTreeMap::new();
-        Ledger { limit, used: [0; CLASSES], calls: 0, waiters, granted: 0, arrivals: 0 }
+        Ledger {
+            limit,
+            ceiling: limit,
+            used: [0; CLASSES],
+            shares: [0; CLASSES],
+            calls: 0,
+            waiters: BTreeMap::new(),
+            granted: 0,
+            arrivals: 0,
+        }
     }
 
     pub fn limit(&self) -> usize {
@@ -146,6 +172,7 @@ impl<W> Ledger<W> {
     /// Changes the limit. Existing shares stay, and each class still gets its reserve.
     pub fn set_limit(&mut self, limit: usize) {
         self.limit = limit;
+        self.ceiling = if self.used() == 0 { limit } else { self.ceiling.max(limit) };
     }
 
     pub fn used(&self) -> usize {
@@ -171,36 +198,38 @@ impl<W> Ledger<W> {
         if self.calls >= limits.calls.saturating_mul(CALLS[class as usize]) / 16 {
             return None;
         }
-        let share = self.grant(Share::empty(class), class, limits.call_bytes)?;
-        self.calls += 1;
-        Some(Share { is_call: true, ..share })
+        let mut share = Share { is_call: true, ..Share::empty(class) };
+        self.grant(&mut share, class, limits.call_bytes).then_some(share)
     }
 
-    /// Replaces a share with a larger one, if there is room and no waiter comes first.
-    pub fn grow(&mut self, old: Share, class: Class, bytes: usize) -> Option<Share> {
+    /// Grows a share to `bytes` of `class`, if there is room and no waiter comes first.
+    pub fn grow(&mut self, share: &mut Share, class: Class, bytes: usize) -> bool {
         let due = self.granted + self.counted(bytes) as u64;
         let is_next = self.waiters.first_key_value().is_none_or(|(first, _)| due < first.due);
-        if class == Class::Large && !is_next && self.counted(bytes) > old.bytes {
+        self.counted(bytes) <= share.bytes
+            || (class != Class::Large || is_next) && self.grant(share, class, bytes)
+    }
+
+    /// Returns all but `bytes` of a share.
+    pub fn shrink(&mut self, share: &mut Share, bytes: usize) {
+        self.resize(share, share.class, bytes.min(share.bytes));
+    }
+
+    /// Adds a waiter for large work, whose owner keeps `held` meanwhile. That share leaves the
+    /// large work, and the waiter is refused if [`Class::Waiting`] has no room for it. Otherwise:
+    ///
+    /// 1. Nine transactions, which each compare a large value, take all the room for large work.
+    /// 2. Each needs more for its response, and waits for the others to end.
+    pub fn enqueue(&mut self, held: &mut Share, bytes: usize, waiter: W) -> Option<Place> {
+        let is_large = held.class == Class::Large && held.bytes > 0;
+        if is_large && !self.grant(held, Class::Waiting, held.bytes) {
             return None;
         }
-        self.grant(old, class, bytes)
-    }
-
-    /// Returns all but `bytes` of a share. The share of a call ends with it.
-    pub fn shrink(&mut self, old: Share, bytes: usize) -> Share {
-        let bytes = bytes.min(old.bytes);
-        self.used[old.class as usize] -= old.bytes - bytes;
-        self.calls -= usize::from(old.is_call);
-        Share { bytes, ..Share::empty(old.class) }
-    }
-
-    /// Adds a waiter for large work.
-    pub fn enqueue(&mut self, bytes: usize, waiter: W) -> Place {
         self.arrivals += 1;
         let due = self.granted + self.counted(bytes) as u64;
         let place = Place { due, arrival: self.arrivals };
         self.waiters.insert(place, (bytes, waiter));
-        place
+        Some(place)
     }
 
     /// Removes a waiter that has given up, unless it has been served.
@@ -211,7 +240,10 @@ impl<W> Ledger<W> {
     /// Serves the first waiter, if there is room for it.
     pub fn serve_next(&mut self) -> Option<(W, Share)> {
         let (&place, &(bytes, _)) = self.waiters.first_key_value()?;
-        let share = self.grant(Share::empty(Class::Large), Class::Large, bytes)?;
+        let mut share = Share::empty(Class::Large);
+        if !self.grant(&mut share, Class::Large, bytes) {
+            return None;
+        }
         Some((self.dequeue(place)?, share))
     }
 
@@ -219,25 +251,41 @@ impl<W> Ledger<W> {
         bytes.min(self.limit / PARTS * RESERVES[Class::Large as usize])
     }
 
-    fn grant(&mut self, old: Share, class: Class, bytes: usize) -> Option<Share> {
+    /// Changes a share to `bytes` of `class`, if there is room.
+    fn grant(&mut self, share: &mut Share, class: Class, bytes: usize) -> bool {
         let bytes = self.counted(bytes);
-        if bytes <= old.bytes {
-            return Some(old);
-        }
         let part = self.limit / PARTS;
         let mut used = self.used;
-        used[old.class as usize] -= old.bytes;
+        used[share.class as usize] -= share.bytes;
         used[class as usize] += bytes;
         let borrowed = |index: usize| used[index].saturating_sub(part * RESERVES[index]);
         let all_borrowed = || (0..CLASSES).map(borrowed).sum::<usize>();
         if borrowed(class as usize) > 0 && all_borrowed() > part * SHARED[class as usize] {
-            return None;
+            return false;
         }
-        self.used = used;
         if class == Class::Large {
-            self.granted += (bytes - old.bytes) as u64;
+            self.granted += (bytes - share.bytes) as u64;
         }
-        Some(Share { class, bytes, is_call: false })
+        self.resize(share, class, bytes);
+        true
+    }
+
+    /// Changes a share together with the sums. Nothing else changes either.
+    fn resize(&mut self, share: &mut Share, class: Class, bytes: usize) {
+        let old = share.class as usize;
+        assert!(share.bytes <= self.used[old], "{share:?} is not from this ledger");
+        self.used[old] -= share.bytes;
+        self.shares[old] -= usize::from(share.bytes > 0);
+        self.calls -= usize::from(share.is_call && share.bytes > 0);
+        share.class = class;
+        share.bytes = bytes;
+        self.used[class as usize] += bytes;
+        self.shares[class as usize] += usize::from(bytes > 0);
+        self.calls += usize::from(share.is_call && bytes > 0);
+
+        assert_eq!(self.used[old] == 0, self.shares[old] == 0, "the shares must add up");
+        assert!(self.calls <= self.shares.iter().sum(), "each call must have a share");
+        assert!(self.used() <= self.ceiling, "the sum must stay within the budget");
     }
 }
 
@@ -250,11 +298,12 @@ mod tests {
     const MIB: usize = 1 << 20;
     const ALL: [Class; CLASSES] = {
         use Class::*;
-        [Freeing, Modest, Busy, Output, Arriving, Large, ModestLasting, Lasting]
+        [Freeing, Modest, Busy, Output, Waiting, Large, ModestLasting, Lasting]
     };
 
     fn claim(ledger: &mut Ledger<u8>, class: Class, bytes: usize) -> Option<Share> {
-        ledger.grow(Share::empty(class), class, bytes)
+        let mut share = Share::empty(class);
+        ledger.grow(&mut share, class, bytes).then_some(share)
     }
 
     fn fill(ledger: &mut Ledger<u8>, class: Class) -> usize {
@@ -309,19 +358,20 @@ mod tests {
     #[test]
     fn small_work_overtakes_a_large_waiter_but_not_for_ever() {
         let mut ledger = Ledger::new(PARTS * MIB);
-        let held = [0; 2].map(|_| claim(&mut ledger, Class::Large, 100 * MIB).unwrap());
+        let mut held = [0; 2].map(|_| claim(&mut ledger, Class::Large, 100 * MIB).unwrap());
         assert_eq!(ledger.used(), 16 * MIB);
-        ledger.enqueue(8 * MIB, 1);
-        let gone = ledger.enqueue(4 * MIB, 2);
+        let nothing = &mut Share::empty(Class::Large);
+        ledger.enqueue(nothing, 8 * MIB, 1);
+        let gone = ledger.enqueue(nothing, 4 * MIB, 2).unwrap();
         assert!(ledger.serve_next().is_none());
         assert_eq!(ledger.dequeue(gone), Some(2));
         let mut overtakers = 0;
-        while let Some(share) = claim(&mut ledger, Class::Large, MIB) {
-            ledger.shrink(share, 0);
+        while let Some(mut share) = claim(&mut ledger, Class::Large, MIB) {
+            ledger.shrink(&mut share, 0);
             overtakers += 1;
         }
         assert_eq!(overtakers, 7);
-        ledger.shrink(held[0], 0);
+        ledger.shrink(&mut held[0], 0);
         assert!(matches!(ledger.serve_next(), Some((1, _))) && !ledger.has_waiters());
     }
 

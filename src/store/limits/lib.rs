@@ -14,3 +14,6 @@ pub use table::{LARGEST_REQUEST_BYTES, Limits};
 pub fn max_wait(timeout: Duration) -> Duration {
     timeout - timeout / 10
 }
+
+#[cfg(test)]
+mod tests;

@@ -34,17 +34,27 @@ fn a_user_at_its_limits_is_refused_and_others_are_not() {
             eventually("no refusal", async || carol.range(get("app/k")).await.err()).await;
         assert_eq!(refused.message(), why);
         eventually("no recovery", async || carol.range(get("app/k")).await.ok()).await;
+        // Each of these requests leaves nothing of the rate for the next one.
+        for _ in 0..2 {
+            let mut waiting = carol.watch(false).await.unwrap();
+            waiting.create_and_wait(watch_stream::key("app/a")).await;
+        }
         alice.range(get("app/large")).await.unwrap();
 
         let mut first = alice.watch(false).await.unwrap();
         let mut second = alice.watch(false).await.unwrap();
         first.create_and_wait(watch_stream::key("app/a")).await;
         first.create_and_wait(watch_stream::key("app/b")).await;
+        // A client opens a stream again after this code, and resumes its watches.
         second.create(watch_stream::key("app/c"));
-        assert!(second.next().await.unwrap().cancel_reason.ends_with(why));
+        assert_eq!(second.next().await.unwrap_err().code(), Code::Unavailable);
+        // That would not help the stream that has all watches.
+        first.create(watch_stream::key("app/c"));
+        assert!(first.next().await.unwrap().cancel_reason.ends_with(why));
         let cancel = WatchCancelRequest { watch_id: 0 };
         first.send(RequestUnion::CancelRequest(cancel));
         assert!(first.next().await.unwrap().canceled);
+        let mut second = alice.watch(false).await.unwrap();
         second.create_and_wait(watch_stream::key("app/c")).await;
         let mut unlimited = root.watch(false).await.unwrap();
         for key in ["a", "b", "c"] {

@@ -141,7 +141,7 @@ async fn read_body(mut body: Body, permit: &CallPermit) -> Result<Vec<u8>, Statu
         let Ok(data) = frame.into_data() else { continue };
         length += data.len();
         check_length(length, permit.limits())?;
-        room = room.and_then(|()| permit.hold_request(length));
+        room = room.and_then(|()| permit.hold(length));
         if room.is_ok() {
             text.extend_from_slice(&data);
         }

@@ -54,7 +54,7 @@ impl JsonStream {
                 return Ok(Some(self.buffer.split_to(end).freeze()));
             }
             check_length(self.buffer.len(), self.permit.limits())?;
-            self.permit.hold_request(self.buffer.len())?;
+            self.permit.hold(self.buffer.len())?;
             match self.permit.next_part(self.buffer.len(), self.body.frame()).await? {
                 Some(frame) => {
                     if let Ok(data) = frame?.into_data() {

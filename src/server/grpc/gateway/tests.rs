@@ -397,6 +397,7 @@ async fn listen(limits: GrpcLimits) -> SocketAddr {
     let metrics: MetricsPage = Rc::new(move || Response::new(Full::new(figures.clone())));
     let server = Server::new(
         limits,
+        kvraft_net::memory_budget::MemoryBudget::new(1 << 30),
         Rc::new(|| stub_backend::node(None)),
         metrics,
         Rc::new(CallMetrics::new()),

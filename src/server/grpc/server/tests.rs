@@ -12,10 +12,12 @@ use tokio::task::{JoinHandle, LocalSet};
 use super::*;
 use crate::stub_backend;
 use kvraft_kv::{Answer as Found, KeyValue, Query};
+use kvraft_limits::Limits;
 use kvraft_schema::pb::etcdserverpb as pb;
 use kvraft_types::{LeaseId, Revision};
 
 mod frames;
+mod limits;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 const RANGE: &str = "/etcdserverpb.KV/Range";
@@ -43,11 +45,17 @@ struct TestServer {
 
 impl TestServer {
     async fn start(limits: GrpcLimits) -> TestServer {
+        TestServer::within(limits, Limits::DEFAULT).await
+    }
+
+    async fn within(limits: GrpcLimits, of_node: Limits) -> TestServer {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let metrics: MetricsPage = Rc::new(|| Response::new(Full::default()));
         let backends: Backends = Rc::new(|| stub_backend::with_answers(found));
-        let server = Rc::new(Server::new(limits, backends, metrics, Rc::new(CallMetrics::new())));
+        let budget = MemoryBudget::within(of_node);
+        let calls = Rc::new(CallMetrics::new());
+        let server = Rc::new(Server::new(limits, budget, backends, metrics, calls));
         tokio::task::spawn_local(Rc::clone(&server).serve(listener));
         TestServer { server, address }
     }
@@ -131,8 +139,8 @@ fn locally(test: impl Future<Output = ()>) {
 fn large_answers_that_nobody_reads_are_bounded_and_others_are_served() {
     const LARGE: usize = 3 << 20;
     locally(async {
-        let limits = GrpcLimits { unread: 8 << 20, ..GrpcLimits::default() };
-        let test_server = TestServer::start(limits).await;
+        let limits = Limits { memory_bytes: (8 << 20) / 3 * 4, ..Limits::DEFAULT };
+        let test_server = TestServer::within(GrpcLimits::default(), limits).await;
         let good = test_server.client(1 << 20).await;
         for window in WINDOWS {
             let bad = test_server.client(window).await;
@@ -159,8 +167,8 @@ fn large_answers_that_nobody_reads_are_bounded_and_others_are_served() {
 #[test]
 fn a_call_holds_its_permit_until_its_response_is_read() {
     locally(async {
-        let limits = GrpcLimits { all_streams: 3, ..GrpcLimits::default() };
-        let test_server = TestServer::start(limits).await;
+        let limits = Limits { calls: 3, ..Limits::DEFAULT };
+        let test_server = TestServer::within(GrpcLimits::default(), limits).await;
         let good = test_server.client(1 << 20).await;
         for window in [0, 1] {
             let bad = test_server.client(window).await;

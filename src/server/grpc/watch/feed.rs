@@ -9,7 +9,8 @@
 //!
 //! If the budget has no room for the changes that a watch has read, it drops them, waits for twice
 //! as much room, and reads them again. Watches that kept their halves could wait for each other.
-//! One that has waited too long goes to the end of the queue, so that it holds up no others.
+//! One that has waited too long goes to the end of the queue, so that it holds up no others. The
+//! feed delivers its queue meanwhile, because those changes may have the room that it waits for.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -167,7 +168,16 @@ impl Feed {
             return;
         }
         if let Some(memory) = &mut self.catch_up_batch.awaited_memory {
-            self.catch_up_batch.memory = memory.await;
+            let queued = async {
+                while self.queue.is_empty() {
+                    self.queue.wakeup.notified().await;
+                }
+            };
+            self.catch_up_batch.memory = tokio::select! {
+                biased;
+                granted = memory => granted,
+                () = queued => return,
+            };
             self.catch_up_batch.awaited_memory = None;
         }
         self.hub.pacer.turn(ROUND_BYTES).await;
@@ -175,6 +185,10 @@ impl Feed {
 
     /// Same as the wait for memory in [`Feed::wait_for_turn`], for an owner without a task.
     pub fn waits_for_memory(&mut self) -> bool {
+        self.reads_history_next() && self.lacks_memory() && self.queue.is_empty()
+    }
+
+    fn lacks_memory(&mut self) -> bool {
         let batch = &mut self.catch_up_batch;
         if let Some(granted) = batch.awaited_memory.as_mut().and_then(FutureExt::now_or_never) {
             *batch = CatchUpBatch { memory: granted, ..CatchUpBatch::default() };
@@ -184,7 +198,7 @@ impl Feed {
 
     /// Returns the next output. Takes a bounded time.
     pub fn next(&mut self) -> FeedOutput {
-        let reader = self.reader();
+        let reader = self.reader().filter(|_| self.queue.is_empty() || !self.lacks_memory());
         self.prefer_catch_up = !self.prefer_catch_up;
         match reader {
             Some(watch) => self.catch_up(&watch),
@@ -243,7 +257,8 @@ impl Feed {
             return true;
         }
         watch.next.set(start);
-        let awaited_memory = Some(Arc::clone(budget).reserve(2 * bytes, TIMEOUT).boxed());
+        let awaited_memory =
+            Some(budget.nothing(Class::Large).exchange(2 * bytes, TIMEOUT).boxed());
         *batch = CatchUpBatch { awaited_memory, ..CatchUpBatch::default() };
         false
     }

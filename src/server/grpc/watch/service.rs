@@ -1,8 +1,11 @@
 //! Connects a stream of watches to its client's socket, and to the node's timers.
 
+use std::pin::pin;
 use std::rc::Rc;
+use std::time::Duration;
 
 use bytes::Buf;
+use futures::future::{Fuse, FusedFuture, FutureExt};
 use futures::stream::{LocalBoxStream, SelectAll, StreamExt, repeat, select_all, try_unfold};
 use tokio::sync::mpsc::Permit;
 use tonic::{Code, Status};
@@ -17,6 +20,10 @@ use kvraft_access::Access;
 use kvraft_kv::auth::Requirement;
 use kvraft_schema::pb::etcdserverpb as pb;
 use kvraft_schema::pb::etcdserverpb::watch_request::RequestUnion;
+
+/// Time for which a stream still sends events after it had no room for a watch. Its client opens it
+/// again at once, with a new login, and would get hardly any events of its other watches.
+const CLOSING_TIME: Duration = Duration::from_secs(1);
 
 /// Watch service of one call.
 pub struct WatchService {
@@ -48,9 +55,11 @@ async fn serve(
     let mut inputs = inputs(incoming, &*backend);
     let mut stream = WatchStream::new(Rc::clone(&backend), access.clone());
     let began_without_login = !access.connection.is_enabled();
+    let mut closing = pin!(Fuse::terminated());
     loop {
-        let has_room = stream.has_room();
+        let has_room = stream.has_room() && closing.is_terminated();
         tokio::select! {
+            refusal = &mut closing => return Err(refusal),
             room = ready(&mut stream, &access, &replies) => {
                 let Ok(room) = room else { return Ok(()) };
                 // A client with a password has no token yet. After this error it connects again,
@@ -71,7 +80,9 @@ async fn serve(
                     let request = request.map_err(with_etcd_message)?;
                     backend.refresh();
                     prepare(&access, &request).await;
-                    stream.handle_request(request)?;
+                    if let Err(refusal) = stream.handle_request(request) {
+                        closing.set(tokio::time::sleep(CLOSING_TIME).map(|()| refusal).fuse());
+                    }
                 }
                 Input::Tick => stream.tick(),
                 // The next message begins with the check.

@@ -24,7 +24,7 @@ use crate::status::{self, denied};
 use kvraft_access::{Access, AccessError, Action, WatchPermit};
 use kvraft_known_bugs::StoreBug;
 use kvraft_kv::auth::Requirement;
-use kvraft_kv::{Refusal, StateMachine, enabled_bug};
+use kvraft_kv::{StateMachine, enabled_bug};
 use kvraft_limits::ledger::Class;
 use kvraft_net::memory_budget::Reservation;
 use kvraft_protocol::etcd::signed;
@@ -38,6 +38,16 @@ const MAX_PENDING_RESPONSES: usize = 16;
 
 /// A watch takes this fraction of the memory of a call, beside its range.
 const WATCH_DIVISOR: usize = 24;
+
+impl From<WatchRefusal> for Status {
+    fn from(why: WatchRefusal) -> Status {
+        match why {
+            WatchRefusal::TooMany => status::retry_later(),
+            WatchRefusal::Repairing => status::no_leader(),
+            WatchRefusal::NoHistory => status::not_capable(),
+        }
+    }
+}
 
 fn current_rights(hub: &Hub) -> Option<(u64, bool)> {
     hub.peek(|machine| machine.auth().generation())
@@ -152,8 +162,13 @@ impl WatchStream {
         let (start, end) = range.bounds();
         let action = Action::Watch { start, end };
         let allowed = self.access.check(Requirement::Read { start, end }, action);
+        // A client gives up a watch that is refused, but resumes all those of a stream that fails.
+        // So a limit refuses the watch only if this stream has reached it alone.
         let _permit = match allowed.and_then(|()| self.access.open_watch(action)) {
             Ok(permit) => permit,
+            Err(AccessError::Limit(exceeded)) if self.watches.len() < exceeded.limit as usize => {
+                return Err(status::retry_later());
+            }
             Err(error @ AccessError::Replica(_)) => return Err(denied(error)),
             Err(error) => return self.refuse(&status::cancel_reason(error)),
         };
@@ -166,21 +181,16 @@ impl WatchStream {
             deletes: !leaves_out(FilterType::Nodelete),
             previous: request.prev_kv,
         };
-        // A client gives up a watch that is refused, but resumes all those of a stream that fails.
         let bytes = self.hub.budget.limits.call_bytes / WATCH_DIVISOR + range.bytes();
         let memory = self.hub.budget.try_reserve(Class::of_watch(self.watches.len()), bytes);
         let _memory = memory.ok_or_else(status::retry_later)?;
         let is_alone = self.watches.len() as u64 == self.hub.figures().watches;
         let (number, now) = match self.feed.watch(range, event_filter, from) {
             Ok(watching) => watching,
-            Err(WatchRefusal::TooMany) if !is_alone => return Err(status::retry_later()),
-            Err(WatchRefusal::TooMany) => {
-                return self.refuse(&format!("kvraft: {}", WatchRefusal::TooMany));
+            Err(why @ WatchRefusal::TooMany) if is_alone => {
+                return self.refuse(&format!("kvraft: {why}"));
             }
-            Err(WatchRefusal::Repairing) => return Err(status::no_leader()),
-            Err(WatchRefusal::NoHistory) => {
-                return Err(status::from_refusal(Refusal::UnknownVersion));
-            }
+            Err(why) => return Err(why.into()),
         };
         let id = self.id(request.watch_id);
         let created = message::at_revision(&*self.backend, id, now);
@@ -247,7 +257,7 @@ impl WatchStream {
     }
 
     pub fn waits_for_memory(&mut self) -> bool {
-        !self.has_other_message() && self.feed.reads_history_next() && self.feed.waits_for_memory()
+        !self.has_other_message() && self.feed.waits_for_memory()
     }
 
     /// True if the next message has no events from the feed.

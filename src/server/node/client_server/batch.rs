@@ -7,6 +7,7 @@
 
 use std::cell::Cell;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
@@ -18,6 +19,7 @@ use tokio::task::AbortHandle;
 
 use super::{Call, ClientServer, Reply, read_call};
 use crate::in_flight::{ResponseFuture, is_freeing};
+use kvraft_net::stall_timer::tight_timeout;
 use kvraft_rpc::client_messages::{request_size, response_size};
 use kvraft_schema::client_capnp::{Denial, batch as schema, call, progress};
 
@@ -32,7 +34,8 @@ const RESULT_BYTES: usize = 64;
 /// Size at which a return takes no further result.
 const MAX_RETURN_BYTES: usize = 64 << 10;
 
-/// Time within which the client must ask for the rest.
+/// Time within which the client must ask for the rest. It is shorter while the budget is tight,
+/// because the client's question may be behind a message that waits for the memory of this batch.
 const REST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Calls that have not been returned, each with its position.
@@ -109,10 +112,11 @@ struct Rest {
 
 impl Rest {
     fn of(batch: Batch) -> Rest {
+        let budget = Arc::clone(&batch.server.services.in_flight.budget);
         let batch = Rc::new(Cell::new(Some(batch)));
         let expiring = Rc::clone(&batch);
         let expiry = tokio::task::spawn_local(async move {
-            tokio::time::sleep(REST_TIMEOUT).await;
+            let _ = tokio::time::timeout(REST_TIMEOUT, tight_timeout(&budget)).await;
             expiring.take();
         });
         Rest { batch, expiry: expiry.abort_handle() }

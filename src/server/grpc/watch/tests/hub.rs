@@ -3,8 +3,9 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use futures::FutureExt;
 
-use super::super::feed::Feed;
+use super::super::feed::{Feed, FeedOutput};
 use super::super::hub::{Hub, HubOptions, WatchRefusal, with_budget};
 use super::super::range::{EventFilter, KeyRange};
 use super::model::Reader;
@@ -82,6 +83,27 @@ fn watches_without_room_for_a_revision_read_it_once_there_is_some() {
     assert!(reader.watches.values().all(|watch| watch.received.len() == 2));
     drop(reader);
     assert_eq!(budget.used(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_feed_that_waits_for_memory_delivers_the_changes_that_hold_some() {
+    let store = TestStore::new();
+    let budget = MemoryBudget::new(8 << 20);
+    let hub = Rc::new(with_budget(Hub::new(store.clone(), HubOptions::default()), budget.clone()));
+    store.put(0, 1 << 20);
+    let mut feed = Feed::new(&hub);
+    let key = |number| KeyRange::of(&name(number), b"").unwrap();
+    feed.watch(key(0), EventFilter::ALL, Some(Revision(1))).unwrap();
+    let (synced, _) = feed.watch(key(1), EventFilter::ALL, None).unwrap();
+    let _others = [8, 8, 3].map(|parts| budget.try_reserve(Class::Large, parts << 18).unwrap());
+    assert!(matches!(feed.next(), FeedOutput::Later) && feed.waits_for_memory());
+    for _ in 0..3 {
+        store.put(1, 1);
+        while hub.step() {}
+        assert!(feed.wait_for_turn().now_or_never().is_some());
+        assert!(matches!(feed.next(), FeedOutput::Events { watch, .. } if watch == synced));
+        assert!(feed.waits_for_memory());
+    }
 }
 
 #[test]

@@ -41,6 +41,7 @@ fn progress_notifications_continue_after_the_client_half_closes() {
         };
         let server = Rc::new(Server::new(
             GrpcLimits::default(),
+            kvraft_net::memory_budget::MemoryBudget::new(1 << 30),
             backends,
             no_metrics(),
             Rc::new(CallMetrics::new()),
