@@ -85,20 +85,17 @@ impl Client {
         let mut limit = self.options.attempt_timeout;
         let mut refused_tokens = 0;
         loop {
-            let target = self.responsive_endpoint().await;
+            // An election takes a while, and a write gets only one attempt at a silent member.
+            let mut patience = retries.remaining() / 2;
+            if !method.needs_leader {
+                patience = patience.min(self.options.attempt_timeout);
+            }
+            let target = self.endpoint_within(patience).await;
             let token = match self.token(&target, retries.remaining()).await {
                 Ok(token) => token,
-                Err(status) if error::classify(&status) == AttemptFailure::Refused => {
-                    return Err(retries.error(Kind::Refused, &target.name, &status));
-                }
                 Err(status) => {
-                    self.pool.failed(&target.name);
-                    match retries.back_off().await {
-                        true => continue,
-                        false => {
-                            return Err(retries.error(Kind::Unavailable, &target.name, &status));
-                        }
-                    }
+                    self.prepare_retry(&mut retries, &target, &status).await?;
+                    continue;
                 }
             };
             let tapped = TappedCall::begin(self, &target, method.path, &message);
@@ -116,7 +113,10 @@ impl Client {
             let status = match tried {
                 Ok(Ok(answer)) => {
                     tapped.response(&answer);
-                    target.record_answer();
+                    // Any other answer says nothing about a quorum.
+                    if method.needs_leader || self.absent.is_none() {
+                        target.record_answer();
+                    }
                     return Ok(answer);
                 }
                 Ok(Err(status)) => status,
@@ -124,7 +124,7 @@ impl Client {
                     // The answer may take longer than this limit, so the next attempt gets more
                     // time. A refusal is no reason for that.
                     limit = limit.saturating_mul(2);
-                    Status::deadline_exceeded("the server did not answer in time")
+                    no_answer()
                 }
             };
             tapped.failure(&status);
@@ -138,31 +138,37 @@ impl Client {
                     continue;
                 }
             }
-            let failure = match error::classify(&status) {
+            let is_in_doubt = match error::classify(&status) {
                 // The server has already created a key for a call that waits, and may still be
                 // cleaning it up. If the call were repeated elsewhere, that could delete the key
                 // which the client was just told it holds.
-                AttemptFailure::NotApplied if failed_while_waiting(method, &status) => {
-                    AttemptFailure::InDoubt
-                }
-                failure => failure,
+                AttemptFailure::NotApplied => failed_while_waiting(method, &status),
+                AttemptFailure::InDoubt => method.kind != CallKind::Read,
+                AttemptFailure::Refused => false,
             };
-            if failure != AttemptFailure::Refused {
+            if is_in_doubt {
                 self.pool.failed(&target.name);
+                return Err(retries.error(Kind::Unknown, &target.name, &status));
             }
-            match (failure, method.kind) {
-                (AttemptFailure::NotApplied, _) | (AttemptFailure::InDoubt, CallKind::Read) => {
-                    if !retries.back_off().await {
-                        return Err(retries.error(Kind::Unavailable, &target.name, &status));
-                    }
-                }
-                (AttemptFailure::InDoubt, _) => {
-                    return Err(retries.error(Kind::Unknown, &target.name, &status));
-                }
-                (AttemptFailure::Refused, _) => {
-                    return Err(retries.error(Kind::Refused, &target.name, &status));
-                }
-            }
+            self.prepare_retry(&mut retries, &target, &status).await?;
+        }
+    }
+
+    /// Moves on from an attempt that may be repeated, and pauses. Fails if the attempt was refused,
+    /// or if there is no time for another.
+    pub(super) async fn prepare_retry(
+        &self,
+        retries: &mut RetryState,
+        target: &EndpointChannel,
+        status: &Status,
+    ) -> Result<(), Error> {
+        if error::classify(status) == AttemptFailure::Refused {
+            return Err(retries.error(Kind::Refused, &target.name, status));
+        }
+        self.pool.failed(&target.name);
+        match retries.back_off().await {
+            true => Ok(()),
+            false => Err(retries.error(Kind::Unavailable, &target.name, status)),
         }
     }
 
@@ -190,8 +196,7 @@ impl Client {
             CallKind::Wait => Ok(opened.await),
             CallKind::Read | CallKind::Write => timeout(STREAM_OPEN_TIMEOUT, opened).await,
         };
-        let late = |_| Err(Status::deadline_exceeded("the server did not answer in time"));
-        opened.unwrap_or_else(late).map(tonic::Response::into_inner)
+        opened.map_err(|_| no_answer())?.map(tonic::Response::into_inner)
     }
 }
 
@@ -213,6 +218,10 @@ where
     name_cluster(target, &mut request);
     let answer = grpc.unary(request, path, ProstCodec::<Q, A>::default()).await?;
     Ok(answer.into_inner())
+}
+
+pub(super) fn no_answer() -> Status {
+    Status::deadline_exceeded("the server did not answer in time")
 }
 
 fn name_cluster<M>(target: &EndpointChannel, request: &mut Request<M>) {
@@ -270,7 +279,7 @@ impl RetryState {
     /// Waits before the next attempt, longer each time. Returns false if there is no time for
     /// another one. An attempt just before the deadline would only time out, which would hide the
     /// reason for the earlier failures and leave a write in doubt.
-    pub(super) async fn back_off(&mut self) -> bool {
+    async fn back_off(&mut self) -> bool {
         let next = Instant::now() + self.backoff;
         let has_time = next + self.backoff < self.deadline;
         self.backoff = (self.backoff * 2).min(BACKOFF.end);

@@ -125,10 +125,7 @@ impl Observer {
                 Err(status) => status,
             };
             self.stream = None;
-            self.client.pool.failed(&endpoint);
-            if let Some(error) = self.reconnect.failed(&endpoint, &broken) {
-                return Err(error);
-            }
+            self.reconnect.failed(&self.client.pool, &endpoint, &broken)?;
             return Ok(ElectionEvent::Interrupted { endpoint, why: error::describe(&broken) });
         }
     }
@@ -144,10 +141,7 @@ impl Observer {
                 self.stream = Some((target.name.clone(), answers));
             }
             Err(status) => {
-                self.client.pool.failed(&target.name);
-                if let Some(error) = self.reconnect.failed(&target.name, &status) {
-                    return Err(error);
-                }
+                self.reconnect.failed(&self.client.pool, &target.name, &status)?;
             }
         }
         Ok(())

@@ -27,8 +27,8 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until, timeout_at};
 use tonic::{Status, Streaming};
 
-use super::call::{Method, RetryState};
-use super::error::{self, AttemptFailure, Kind};
+use super::call::{Method, RetryState, no_answer};
+use super::error;
 use super::lease::{GrantedLease, seconds_of};
 use super::pool::EndpointChannel;
 use super::tap::TappedCall;
@@ -252,8 +252,7 @@ impl Client {
             let renewed = async {
                 let mut open = open(self, &target, request).await?;
                 let answer = timeout_at(Instant::now() + RENEWAL_TIMEOUT, open.answers.message());
-                let late = |_| Status::deadline_exceeded("the server did not answer in time");
-                let answer = answer.await.map_err(late)??;
+                let answer = answer.await.map_err(|_| no_answer())??;
                 answer.ok_or_else(|| Status::unavailable("the server ended the stream"))
             };
             match renewed
@@ -263,15 +262,7 @@ impl Client {
             {
                 Ok(answer) if answer.ttl <= 0 => return Ok(None),
                 Ok(answer) => return Ok(Some(seconds_of(answer.ttl))),
-                Err(status) if error::classify(&status) == AttemptFailure::Refused => {
-                    return Err(retries.error(Kind::Refused, &target.name, &status));
-                }
-                Err(status) => {
-                    self.pool.failed(&target.name);
-                    if !retries.back_off().await {
-                        return Err(retries.error(Kind::Unavailable, &target.name, &status));
-                    }
-                }
+                Err(status) => self.prepare_retry(&mut retries, &target, &status).await?,
             }
         }
     }

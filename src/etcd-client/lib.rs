@@ -134,6 +134,8 @@ pub struct Client {
     options: Options,
     login: Option<Login>,
     tap: Option<Rc<dyn tap::Tap>>,
+    /// Present if the client prefers members that reach a quorum.
+    absent: Option<endpoint_probe::Absent>,
 }
 
 impl Client {
@@ -175,7 +177,8 @@ impl Client {
         match channels.len() {
             0 => Err("no endpoints were specified".to_owned()),
             1..=MAX_ENDPOINTS => {
-                Ok(Client { pool: Rc::new(Pool::new(channels)), options, login: None, tap: None })
+                let pool = Rc::new(Pool::new(channels));
+                Ok(Client { pool, options, login: None, tap: None, absent: None })
             }
             many => Err(format!("too many endpoints ({many}); the limit is {MAX_ENDPOINTS}")),
         }

@@ -3,7 +3,6 @@
 use tonic::Streaming;
 
 use super::call::{Method, RetryState};
-use super::error::{self, AttemptFailure, Kind};
 use super::{Client, Error, pb};
 use kvraft_types::{NodeId, Revision};
 use pb::alarm_request::AlarmAction;
@@ -66,16 +65,9 @@ impl Client {
         loop {
             let target = self.responsive_endpoint().await;
             let one = futures::stream::iter([pb::SnapshotRequest {}]);
-            let status = match self.stream(&target, SNAPSHOT, one).await {
+            match self.stream(&target, SNAPSHOT, one).await {
                 Ok(stream) => return Ok(stream),
-                Err(status) => status,
-            };
-            if error::classify(&status) == AttemptFailure::Refused {
-                return Err(retries.error(Kind::Refused, &target.name, &status));
-            }
-            self.pool.failed(&target.name);
-            if !retries.back_off().await {
-                return Err(retries.error(Kind::Unavailable, &target.name, &status));
+                Err(status) => self.prepare_retry(&mut retries, &target, &status).await?,
             }
         }
     }

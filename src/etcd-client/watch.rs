@@ -30,6 +30,7 @@ use tonic::{Status, Streaming};
 
 use super::call::{Method, RetryState};
 use super::error::{self, AttemptFailure, Kind};
+use super::pool::Pool;
 use super::tap::TappedCall;
 use super::{Client, Error, header_revision, pb, revision, signed};
 use kvraft_types::Revision;
@@ -288,10 +289,9 @@ impl Watcher {
             }
             Err(status) => {
                 tapped.failure(&status);
-                self.client.pool.failed(&target.name);
-                if let Some(error) = self.reconnect.failed(&target.name, &status) {
-                    return Err(WatchError::Failed(error));
-                }
+                self.reconnect
+                    .failed(&self.client.pool, &target.name, &status)
+                    .map_err(WatchError::Failed)?;
             }
         }
         Ok(())
@@ -301,10 +301,9 @@ impl Watcher {
     fn handle_disconnect(&mut self, status: &Status) -> Result<(), WatchError> {
         self.cursor.held.clear();
         let Some(open) = self.stream.take() else { return Ok(()) };
-        self.client.pool.failed(&open.endpoint);
-        if let Some(error) = self.reconnect.failed(&open.endpoint, status) {
-            return Err(WatchError::Failed(error));
-        }
+        self.reconnect
+            .failed(&self.client.pool, &open.endpoint, status)
+            .map_err(WatchError::Failed)?;
         if self.reconnect.was_established {
             let why = error::describe(status);
             self.pending.push_back(WatchResponse::Interrupted { endpoint: open.endpoint, why });
@@ -429,16 +428,22 @@ impl ReconnectState {
     }
 
     /// Handles a failed attempt or a broken stream. Returns an error if it is time to give up.
-    pub(super) fn failed(&mut self, endpoint: &str, status: &Status) -> Option<Error> {
+    pub(super) fn failed(
+        &mut self,
+        pool: &Pool,
+        endpoint: &str,
+        status: &Status,
+    ) -> Result<(), Error> {
+        pool.failed(endpoint);
         if error::classify(status) == AttemptFailure::Refused {
-            return Some(self.retries.error(Kind::Refused, endpoint, status));
+            return Err(self.retries.error(Kind::Refused, endpoint, status));
         }
         if !self.was_established && self.retries.is_expired() {
-            return Some(self.retries.error(Kind::Unavailable, endpoint, status));
+            return Err(self.retries.error(Kind::Unavailable, endpoint, status));
         }
         self.not_before = Instant::now() + self.backoff;
         self.backoff = (self.backoff * 2).min(MAX_BACKOFF);
-        None
+        Ok(())
     }
 }
 

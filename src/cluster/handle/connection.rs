@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::etcd_cluster::{self, EtcdCluster, with_timeout};
+use super::etcd_cluster::{self, EtcdCluster};
 use super::nodes::select_addresses;
 use super::{ClusterHandle, HandleError, etcd_api, local_etcd, supervision};
 use kvraft_client::{Client, EndpointState, Options};
@@ -55,8 +55,8 @@ pub async fn to_store(
 ) -> Result<Connection<'_>, HandleError> {
     let timeout = options.timeout;
     if local_etcd::serves_data(cluster) {
-        let client = with_timeout(&local_etcd::client(cluster, node)?, timeout);
-        let client = client.with_login(cluster.login()?).into();
+        let client = local_etcd::client(cluster, node)?;
+        let client = etcd_api::for_commands(cluster, &client, timeout)?.into();
         return Ok(Connection { client, route: Route::new(cluster) });
     }
     let endpoints = &cluster.selection.endpoints;
@@ -92,7 +92,7 @@ pub async fn to_store(
                 let survey = EtcdCluster::new(cluster, &client)?.survey().await?;
                 client = etcd_cluster::contact(&survey, node)?.client.clone();
             }
-            with_timeout(&client, timeout).with_login(route.access.login.clone()).into()
+            etcd_api::for_commands(cluster, &client, timeout)?.into()
         }
         Err(_) if is_etcd_at_native_endpoints(cluster).await => {
             return Err(HandleError::needs_kvraft("an endpoint with `tcp:`"));

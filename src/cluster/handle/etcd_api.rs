@@ -2,9 +2,12 @@
 
 use std::time::Duration;
 
+use futures::FutureExt;
+
 use super::etcd_cluster::with_timeout;
 use super::{ClusterHandle, HandleError, Kind, local_etcd};
 use kvraft_config::{ClusterDirectory, Endpoint, NodeConfig};
+use kvraft_control::SupervisorClient;
 use kvraft_etcd_client::{Client, Options, is_etcd};
 
 /// Creates a client without connecting. Also returns the directory of a cluster of this machine.
@@ -19,21 +22,53 @@ pub fn client(
     } else {
         let directory = cluster.directory()?;
         if let Kind::LocalEtcd = cluster.kind {
-            let client = with_timeout(&local_etcd::client(cluster, None)?, timeout);
-            return Ok((client.with_login(cluster.login()?), Some(directory)));
+            let client = local_etcd::client(cluster, None)?;
+            return Ok((for_commands(cluster, &client, timeout)?, Some(directory)));
         }
         let nodes = cluster.configurations()?;
         let id = nodes.first().map(|node| node.cluster);
         (cluster_endpoints(cluster, &nodes)?, id, Some(directory))
     };
-    let options = Options::default().with_timeout(timeout);
-    let tls = cluster.credentials(directory.as_ref())?;
-    let client = Client::with_tls(endpoints, options, tls.as_ref());
-    let client = client.map_err(HandleError::InvalidEndpoints)?;
+    let client = for_endpoints(cluster, endpoints, directory.as_ref(), timeout)?;
     if let Some(id) = id {
         client.expect_cluster(id);
     }
-    Ok((client.with_login(cluster.login()?), directory))
+    Ok((client, directory))
+}
+
+fn for_endpoints(
+    cluster: &ClusterHandle,
+    endpoints: Vec<String>,
+    directory: Option<&ClusterDirectory>,
+    timeout: Duration,
+) -> Result<Client, HandleError> {
+    let tls = cluster.credentials(directory)?;
+    let client = Client::with_tls(endpoints, Options::default(), tls.as_ref());
+    for_commands(cluster, &client.map_err(HandleError::InvalidEndpoints)?, timeout)
+}
+
+/// Returns a client that acts as the command's user, at a member that counts.
+pub fn for_commands(
+    cluster: &ClusterHandle,
+    client: &Client,
+    timeout: Duration,
+) -> Result<Client, HandleError> {
+    let client = with_timeout(client, timeout).with_login(cluster.login()?);
+    // The relay would take the probes for calls of the user's program, and aim faults at them.
+    if cluster.selection.is_relayed() {
+        return Ok(client);
+    }
+    let directory = cluster.directory().ok().filter(|_| !cluster.selection.replaces_local_cluster);
+    Ok(client.preferring_quorum(absent_endpoints(directory).map(Option::unwrap_or_default)))
+}
+
+/// Asks the supervisor, if there is one, for the endpoints of the nodes that reach no quorum.
+async fn absent_endpoints(directory: Option<ClusterDirectory>) -> Option<Vec<String>> {
+    let supervisor = SupervisorClient::connect(&directory?.supervisor_address()).await.ok()?;
+    let status = supervisor.status().await.ok()?;
+    let roster = status.roster();
+    let absent = status.nodes.iter().filter(|state| !roster.reaches_quorum(state.node));
+    Some(absent.filter_map(|state| Some(state.grpc?.to_string())).collect())
 }
 
 /// Same as [`client`], but the endpoints may also be the native sockets of a cluster of this
@@ -42,12 +77,10 @@ pub async fn maintenance_client(
     cluster: &ClusterHandle,
     timeout: Duration,
 ) -> Result<(Client, Option<ClusterDirectory>), HandleError> {
-    let Some(addresses) = addresses_beside_sockets(cluster).await else {
-        return client(cluster, timeout);
-    };
-    let options = Options::default().with_timeout(timeout);
-    let client = Client::with_tls(addresses, options, cluster.credentials(None)?.as_ref());
-    Ok((client.map_err(HandleError::InvalidEndpoints)?.with_login(cluster.login()?), None))
+    match addresses_beside_sockets(cluster).await {
+        Some(addresses) => Ok((for_endpoints(cluster, addresses, None, timeout)?, None)),
+        None => client(cluster, timeout),
+    }
 }
 
 /// Asks the nodes at the endpoints where they serve etcd's API. Returns `None` unless they are

@@ -3,6 +3,7 @@
 //! The tests of etcd's API run against kvraft nodes and against a real etcd, which implements all
 //! of it and knows nothing of kvraft. `make test-system` fetches one.
 
+mod choice;
 mod client;
 mod commands;
 mod disasters;
