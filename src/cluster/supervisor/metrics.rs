@@ -3,14 +3,16 @@
 //! Every series exists from the start. Those of a node exist as soon as the supervisor knows the
 //! node.
 
-use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec};
+use std::collections::BTreeMap;
+
+use prometheus::{IntCounter, IntCounterVec};
 
 use kvraft_chaos::catalog::Layer;
 use kvraft_chaos::client::{self, ClientFault};
 use kvraft_chaos::{Fault, FaultKind};
 use kvraft_control::{ClusterStatus, EventKind, State, VerdictReport};
 use kvraft_health::{HealthReport, ProblemKind};
-use kvraft_observe::{MetricError, Registry};
+use kvraft_observe::{MetricError, Registry, report};
 use kvraft_process::lifecycle::StartReason;
 use kvraft_types::NodeId;
 
@@ -26,18 +28,11 @@ const EXPECTATION: &str = "expectation";
 
 /// Metrics of the supervisor.
 pub struct Metrics {
+    registry: Registry,
     restarts: IntCounterVec,
     events: IntCounterVec,
     leader_changes: IntCounter,
-    node_state: IntGaugeVec,
-    convicted: IntGaugeVec,
-    nodes: IntGauge,
-    ready: IntGauge,
-    health: IntGaugeVec,
-    problems: IntGaugeVec,
     injections: IntCounterVec,
-    faults: IntGaugeVec,
-    fault_active: IntGaugeVec,
     fired: IntCounterVec,
     trials: IntCounterVec,
     violations: IntCounterVec,
@@ -47,6 +42,7 @@ impl Metrics {
     /// Registers all metrics.
     pub fn new(registry: &Registry) -> Result<Metrics, MetricError> {
         let metrics = Metrics {
+            registry: registry.clone(),
             restarts: registry.counters(
                 "kvraft_supervisor_restarts_total",
                 "Node restarts by reason: on request, after a requested kill, or after a crash.",
@@ -61,45 +57,10 @@ impl Metrics {
                 "kvraft_supervisor_leader_changes_total",
                 "Leader changes that the supervisor observed.",
             )?,
-            node_state: registry.gauges(
-                "kvraft_supervisor_node_state",
-                "1 for the state that the node is in, 0 for the others.",
-                &["node", "state"],
-            )?,
-            convicted: registry.gauges(
-                "kvraft_supervisor_node_convicted",
-                "1 if the supervisor holds evidence that the node has lied.",
-                &["node"],
-            )?,
-            nodes: registry.gauge("kvraft_supervisor_nodes", "Nodes of the cluster.")?,
-            ready: registry.gauge(
-                "kvraft_supervisor_cluster_ready",
-                "1 if the cluster accepts writes, and every node that should run is ready.",
-            )?,
-            health: registry.gauges(
-                "kvraft_supervisor_cluster_health",
-                "1 for the health that `kvctl cluster status` shows, 0 for the others.",
-                &["health"],
-            )?,
-            problems: registry.gauges(
-                "kvraft_supervisor_cluster_problems",
-                "Problems that keep the cluster from being ready, by kind.",
-                &["kind"],
-            )?,
             injections: registry.counters(
                 "kvraft_chaos_injections_total",
                 "Injected faults, by kind. A fault of two kinds counts as both.",
                 &["kind"],
-            )?,
-            faults: registry.gauges(
-                "kvraft_chaos_faults",
-                "Active injected faults, by kind.",
-                &["kind"],
-            )?,
-            fault_active: registry.gauges(
-                "kvraft_chaos_fault_active",
-                "1 while a fault of this kind is active on a node, a client or a link FROM:TO.",
-                &["kind", "target"],
             )?,
             fired: registry.counters(
                 "kvraft_chaos_fired_total",
@@ -170,15 +131,13 @@ impl Metrics {
         self.fired.with_label_values(&[client_label(fault.spec.kind.name())]).inc_by(times);
     }
 
-    /// Adds the faults of clients to the gauges, after [`refresh`](Self::refresh).
+    /// Reports the `active` faults of clients.
     pub(crate) fn refresh_clients<'f>(&self, active: impl Iterator<Item = &'f ClientFault>) {
-        for fault in client::ALL {
-            self.faults.with_label_values(&[client_label(fault.name)]).set(0);
-        }
-        for fault in active {
-            let kind = client_label(fault.spec.kind.name());
-            self.faults.with_label_values(&[&kind]).inc();
-            self.fault_active.with_label_values(&[&kind, &fault.spec.client]).set(1);
+        let active = Vec::from_iter(active);
+        for name in client::ALL.map(|fault| fault.name) {
+            let faults = active.iter().filter(|fault| fault.spec.kind.name() == name);
+            let targets = faults.clone().map(|fault| (fault.spec.client.clone(), true));
+            self.report_faults(&client_label(name), faults.count(), &targets.collect());
         }
     }
 
@@ -193,28 +152,42 @@ impl Metrics {
 
     pub(crate) fn refresh_health(&self, report: &HealthReport) {
         for word in ["ready", "degraded", "not-ready"] {
-            self.health.with_label_values(&[word]).set((word == report.health.as_str()).into());
+            let is_current = word == report.health.as_str();
+            report! { self.registry;
+                Gauge "kvraft_supervisor_cluster_health" {health: word} = is_current,
+                    "1 for the health that `kvctl cluster status` shows, 0 for the others.";
+            }
         }
         for kind in ProblemKind::ALL {
             let count = report.problems.iter().filter(|problem| problem.kind == *kind).count();
-            self.problems.with_label_values(&[kind.as_str()]).set(count as i64);
+            report! { self.registry;
+                Gauge "kvraft_supervisor_cluster_problems" {kind: kind.as_str()} = count,
+                    "Problems that keep the cluster from being ready, by kind.";
+            }
         }
     }
 
-    /// Updates the gauges. `faults` are the active faults, with drills in their hidden form.
+    /// Reports the nodes and the active `faults`, with drills in their hidden form.
     pub fn refresh(&self, status: &ClusterStatus, faults: &[Fault]) {
-        // Series of removed nodes must disappear.
-        self.node_state.reset();
-        self.nodes.set(status.nodes.len() as i64);
-        self.ready.set(i64::from(status.ready));
-        self.convicted.reset();
+        report! { self.registry;
+            Gauge "kvraft_supervisor_nodes" = status.nodes.len(), "Nodes of the cluster.";
+            Gauge "kvraft_supervisor_cluster_ready" = status.ready,
+                "1 if the cluster accepts writes, and every node that should run is ready.";
+        }
         let convicted = status.convicted();
         for node in &status.nodes {
             let id = node.node.to_string();
-            self.convicted.with_label_values(&[&id]).set(convicted.contains(&node.node).into());
+            let is_convicted = convicted.contains(&node.node);
+            report! { self.registry;
+                Gauge "kvraft_supervisor_node_convicted" {node: id} = is_convicted,
+                    "1 if the supervisor holds evidence that the node has lied.";
+            }
             for state in State::ALL {
-                let gauge = self.node_state.with_label_values(&[id.as_str(), state.as_str()]);
-                gauge.set(i64::from(node.state == *state));
+                report! { self.registry;
+                    Gauge "kvraft_supervisor_node_state" {node: id, state: state.as_str()}
+                        = node.state == *state,
+                        "1 for the state that the node is in, 0 for the others.";
+                }
             }
             for reason in [StartReason::Asked, StartReason::Killed, StartReason::Died] {
                 self.restarts.with_label_values(&[id.as_str(), reason.as_str()]);
@@ -224,7 +197,6 @@ impl Metrics {
     }
 
     fn refresh_faults(&self, status: &ClusterStatus, faults: &[Fault]) {
-        self.fault_active.reset();
         let ids: Vec<String> = status.nodes.iter().map(|node| node.node.to_string()).collect();
         let links: Vec<String> = ids
             .iter()
@@ -233,20 +205,28 @@ impl Metrics {
             .map(|(from, to)| format!("{from}:{to}"))
             .collect();
         for kind in FaultKind::ALL {
-            let of_kind = faults.iter().filter(|fault| fault.spec.kinds().contains(kind)).count();
-            self.faults.with_label_values(&[kind.name()]).set(of_kind as i64);
-            let Some(description) = kind.description() else { continue };
-            let targets = if description.layer == Layer::Links { &links } else { &ids };
-            for target in targets {
-                self.fault_active.with_label_values(&[kind.name(), target]).set(0);
-            }
+            let possible = match kind.description() {
+                Some(description) if description.layer == Layer::Links => &links[..],
+                Some(_) => &ids,
+                None => &[],
+            };
+            let mut targets =
+                BTreeMap::from_iter(possible.iter().map(|name| (name.clone(), false)));
+            let faults = faults.iter().filter(|fault| fault.spec.kinds().contains(kind));
+            targets.extend(faults.clone().flat_map(Fault::targets).map(|name| (name, true)));
+            self.report_faults(kind.name(), faults.count(), &targets);
         }
-        for fault in faults {
-            let targets = fault.targets();
-            for kind in fault.spec.kinds() {
-                for target in &targets {
-                    self.fault_active.with_label_values(&[kind.name(), target]).set(1);
-                }
+    }
+
+    /// Reports the `count` of the faults of one kind, and whether they affect each of `targets`.
+    fn report_faults(&self, kind: &str, count: usize, targets: &BTreeMap<String, bool>) {
+        report! { self.registry;
+            Gauge "kvraft_chaos_faults" {kind: kind} = count, "Active injected faults, by kind.";
+        }
+        for (target, &is_active) in targets {
+            report! { self.registry;
+                Gauge "kvraft_chaos_fault_active" {kind: kind, target: target} = is_active,
+                    "1 while a fault of this kind is active on a node, a client or a link FROM:TO.";
             }
         }
     }

@@ -4,22 +4,21 @@
 //! Every method of the schema has its counters from the start, at zero. A call is counted when it
 //! begins, and again with its status code when it ends. If the client went away, the code is
 //! `Canceled`.
-//!
-//! All threads count in the same [`Totals`]. The public cells are copies of them.
 
-use std::cell::Cell;
-use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
+use prometheus::{Histogram, HistogramOpts, HistogramVec};
 use tonic::Code;
 
 use super::gateway::descriptors;
-use kvraft_net::sync::lock;
+use kvraft_observe::MetricKind::Counter;
+use kvraft_observe::{Registry, report};
 
 /// Names of the status codes in etcd's metrics, by number.
-pub const CODES: [&str; 17] = [
+const CODES: [&str; 17] = [
     "OK",
     "Canceled",
     "Unknown",
@@ -39,66 +38,40 @@ pub const CODES: [&str; 17] = [
     "Unauthenticated",
 ];
 
-/// Metrics of one node, over all connections.
-#[derive(Debug)]
-pub struct CallMetrics {
-    totals: Arc<Totals>,
-    methods: Vec<MethodMetrics>,
-    pub received_bytes: Cell<u64>,
-    pub sent_bytes: Cell<u64>,
-}
+/// Upper bounds of the durations in seconds. Same as in gRPC's own metrics.
+const BUCKETS: [f64; 11] = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0];
 
-#[derive(Debug, Default)]
+/// Metrics of one node, over all connections. Clones share them, also between threads.
+#[derive(Clone, Debug)]
+pub struct CallMetrics(Arc<Totals>);
+
+#[derive(Debug)]
 struct Totals {
-    /// Metrics of the methods, by path.
-    methods: BTreeMap<String, Arc<Mutex<MethodMetrics>>>,
+    /// Sorted by path.
+    methods: Vec<MethodMetrics>,
+    durations: HistogramVec,
     received_bytes: AtomicU64,
     sent_bytes: AtomicU64,
 }
 
-/// Metrics of one method.
-#[derive(Clone, Debug)]
-pub struct MethodMetrics {
-    pub service: String,
-    pub name: String,
-    /// `unary`, `server_stream` or `bidi_stream`.
-    pub kind: &'static str,
-    pub started: Cell<u64>,
+#[derive(Debug)]
+struct MethodMetrics {
+    path: &'static str,
+    /// Formatted once, because each scrape has them in a series per code.
+    labels: String,
+    started: AtomicU64,
     /// Number of completed calls, by status code.
-    pub handled: [Cell<u64>; CODES.len()],
-    pub durations: DurationHistogram,
-}
-
-/// Histogram of the duration of calls.
-#[derive(Clone, Debug, Default)]
-pub struct DurationHistogram {
-    /// Number of calls in each bucket. Its bound in [`CallMetrics::HANDLING_BUCKETS`] is the
-    /// longest duration that it includes. The last bucket counts the calls that exceed all bounds.
-    pub buckets: [Cell<u64>; CallMetrics::HANDLING_BUCKETS.len() + 1],
-    pub sum_micros: Cell<u64>,
-}
-
-impl MethodMetrics {
-    fn cells(&self) -> impl Iterator<Item = &Cell<u64>> {
-        let DurationHistogram { buckets, sum_micros } = &self.durations;
-        self.handled.iter().chain(buckets).chain([&self.started, sum_micros])
-    }
-}
-
-impl DurationHistogram {
-    fn add(&self, took: Duration) {
-        let seconds = took.as_secs_f64();
-        let at = CallMetrics::HANDLING_BUCKETS.partition_point(|bound| *bound < seconds);
-        self.buckets[at].set(self.buckets[at].get() + 1);
-        self.sum_micros.set(self.sum_micros.get() + took.as_micros() as u64);
-    }
+    handled: [AtomicU64; CODES.len()],
+    /// `None` for a stream, whose duration says nothing about the server.
+    durations: Option<Histogram>,
 }
 
 /// Call in flight.
 #[derive(Debug)]
 pub struct CallTracker {
-    /// `None` after the end of the call, or if the call is not counted.
-    method: Option<Arc<Mutex<MethodMetrics>>>,
+    /// The metrics, and the method's position in them. `None` after the end of the call, or if the
+    /// call is not counted.
+    method: Option<(Rc<CallMetrics>, usize)>,
     since: Instant,
 }
 
@@ -109,71 +82,85 @@ impl Default for CallMetrics {
 }
 
 impl CallMetrics {
-    /// Upper bounds of the durations in seconds. Same as in gRPC's own metrics.
-    pub const HANDLING_BUCKETS: [f64; 11] =
-        [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0];
-
     /// Creates the metrics with all counters at zero.
     pub fn new() -> CallMetrics {
+        let options =
+            HistogramOpts::new("grpc_server_handling_seconds", "Duration of unary calls.");
+        let labels = ["grpc_type", "grpc_service", "grpc_method"];
+        let durations = HistogramVec::new(options.buckets(BUCKETS.into()), &labels)
+            .expect("the name and the labels are valid");
         let methods = descriptors().methods().filter_map(|described| {
-            let path = &described.path;
+            let path = described.path.as_str();
             let (service, name) = path.trim_start_matches('/').split_once('/')?;
-            let method = MethodMetrics {
-                service: service.to_owned(),
-                name: name.to_owned(),
-                kind: match (described.client_streaming, described.server_streaming) {
-                    (true, _) => "bidi_stream",
-                    (false, true) => "server_stream",
-                    (false, false) => "unary",
-                },
-                started: Cell::default(),
-                handled: Default::default(),
-                durations: DurationHistogram::default(),
+            let kind = match (described.client_streaming, described.server_streaming) {
+                (true, _) => "bidi_stream",
+                (false, true) => "server_stream",
+                (false, false) => "unary",
             };
-            Some((path.clone(), Arc::new(Mutex::new(method))))
+            Some(MethodMetrics {
+                path,
+                labels: format!(
+                    r#"grpc_method="{name}",grpc_service="{service}",grpc_type="{kind}""#
+                ),
+                started: AtomicU64::default(),
+                handled: Default::default(),
+                durations: (kind == "unary")
+                    .then(|| durations.with_label_values(&[kind, service, name])),
+            })
         });
-        CallMetrics::of(Arc::new(Totals { methods: methods.collect(), ..Totals::default() }))
+        let mut methods = Vec::from_iter(methods);
+        methods.sort_by_key(|method| method.path);
+        CallMetrics(Arc::new(Totals {
+            methods,
+            durations,
+            received_bytes: 0.into(),
+            sent_bytes: 0.into(),
+        }))
     }
 
-    fn of(totals: Arc<Totals>) -> CallMetrics {
-        CallMetrics {
-            methods: totals.methods.values().map(|method| lock(method).clone()).collect(),
-            totals,
-            received_bytes: Cell::default(),
-            sent_bytes: Cell::default(),
+    /// Returns the durations of unary calls, for a registry.
+    pub fn durations(&self) -> HistogramVec {
+        self.0.durations.clone()
+    }
+
+    /// Reports the numbers of calls and of bytes.
+    pub fn report(&self, registry: &Registry) {
+        let received = self.0.received_bytes.load(Relaxed);
+        let sent = self.0.sent_bytes.load(Relaxed);
+        report! { registry;
+            Counter "etcd_network_client_grpc_received_bytes_total" = received,
+                "Bytes received from gRPC clients.";
+            Counter "etcd_network_client_grpc_sent_bytes_total" = sent,
+                "Bytes sent to gRPC clients.";
         }
-    }
-
-    pub(crate) fn for_another_thread(&self) -> CallMetrics {
-        CallMetrics::of(Arc::clone(&self.totals))
-    }
-
-    /// Brings all public numbers up to date, and returns those of the methods.
-    pub fn methods(&self) -> impl Iterator<Item = &MethodMetrics> {
-        self.count_received(0);
-        self.count_sent(0);
-        for (copy, total) in self.methods.iter().zip(self.totals.methods.values()) {
-            let total = lock(total);
-            copy.cells().zip(total.cells()).for_each(|(to, from)| to.set(from.get()));
+        for MethodMetrics { labels, started, handled, .. } in &self.0.methods {
+            let all = format_args!("{{{labels}}}");
+            let name = "grpc_server_started_total";
+            registry.report(Counter, name, "Calls started.", &all, started.load(Relaxed));
+            for (code, count) in CODES.iter().zip(handled) {
+                let all = format_args!("{{grpc_code=\"{code}\",{labels}}}");
+                let name = "grpc_server_handled_total";
+                let help = "Calls completed, by status code.";
+                registry.report(Counter, name, help, &all, count.load(Relaxed));
+            }
         }
-        self.methods.iter()
     }
 
     pub(crate) fn count_received(&self, bytes: u64) {
-        self.received_bytes.set(self.totals.received_bytes.fetch_add(bytes, Relaxed) + bytes);
+        self.0.received_bytes.fetch_add(bytes, Relaxed);
     }
 
     pub(crate) fn count_sent(&self, bytes: u64) {
-        self.sent_bytes.set(self.totals.sent_bytes.fetch_add(bytes, Relaxed) + bytes);
+        self.0.sent_bytes.fetch_add(bytes, Relaxed);
     }
 
     /// Counts the start of a call. Ignores unknown methods.
-    pub fn begins(&self, path: &str) -> CallTracker {
-        let method = self.totals.methods.get(path).cloned();
-        if let Some(method) = &method {
-            lock(method).started.update(|count| count + 1);
+    pub fn begins(self: &Rc<Self>, path: &str) -> CallTracker {
+        let position = self.0.methods.binary_search_by_key(&path, |method| method.path).ok();
+        if let Some(position) = position {
+            self.0.methods[position].started.fetch_add(1, Relaxed);
         }
-        CallTracker { method, since: Instant::now() }
+        CallTracker { method: position.map(|at| (self.clone(), at)), since: Instant::now() }
     }
 }
 
@@ -190,11 +177,13 @@ impl CallTracker {
     }
 
     fn record(&mut self, code: Code) {
-        let Some(method) = self.method.take() else { return };
-        let method = lock(&method);
-        method.durations.add(self.since.elapsed());
+        let Some((metrics, position)) = self.method.take() else { return };
+        let method = &metrics.0.methods[position];
+        if let Some(durations) = &method.durations {
+            durations.observe(self.since.elapsed().as_secs_f64());
+        }
         if let Some(count) = method.handled.get(code as usize) {
-            count.set(count.get() + 1);
+            count.fetch_add(1, Relaxed);
         }
     }
 }
@@ -211,35 +200,34 @@ mod tests {
 
     #[test]
     fn a_call_is_counted_once_and_a_dropped_call_as_canceled() {
-        let metrics = CallMetrics::new();
-        let of = |path: &str| {
-            metrics
-                .methods()
-                .find(|method| path.ends_with(&format!("/{}/{}", method.service, method.name)))
-                .unwrap()
-        };
+        let metrics = Rc::new(CallMetrics::new());
+        let of_another_thread = Rc::new(CallMetrics::clone(&metrics));
         metrics.begins("/etcdserverpb.KV/Range").finish(Code::Ok);
-        metrics.for_another_thread().begins("/etcdserverpb.KV/Range").finish(Code::OutOfRange);
+        of_another_thread.begins("/etcdserverpb.KV/Range").finish(Code::OutOfRange);
         drop(metrics.begins("/etcdserverpb.KV/Range"));
         drop(metrics.begins("/etcdserverpb.KV/Nope"));
-        let range = of("/etcdserverpb.KV/Range");
-        assert_eq!((range.started.get(), range.kind), (3, "unary"));
-        let ended: Vec<u64> = range.handled.iter().map(Cell::get).collect();
-        assert_eq!((ended[0], ended[1], ended[11], ended.iter().sum::<u64>()), (1, 1, 1, 3));
-        let counted: u64 = range.durations.buckets.iter().map(Cell::get).sum();
-        assert_eq!(counted, 3, "each call has its duration");
-        assert_eq!(CODES[Code::OutOfRange as usize], "OutOfRange");
-        assert_eq!(of("/etcdserverpb.Watch/Watch").kind, "bidi_stream");
-        assert_eq!(of("/etcdserverpb.Maintenance/Snapshot").kind, "server_stream");
-    }
-    #[test]
-    fn a_duration_falls_under_the_first_bound_that_it_does_not_exceed() {
-        let durations = DurationHistogram::default();
-        for millis in [0, 5, 6, 10_000, 10_001] {
-            durations.add(Duration::from_millis(millis));
-        }
-        let counts: Vec<u64> = durations.buckets.iter().map(Cell::get).collect();
-        assert_eq!(counts, [2, 1, 0, 0, 0, 0, 0, 0, 0, 0, 1, 1]);
-        assert_eq!(durations.sum_micros.get(), 20_012_000);
+        let registry = Registry::default();
+        registry.register(metrics.durations()).unwrap();
+        metrics.report(&registry);
+        let text = registry.render();
+        let is_counted = |line: &&str| {
+            line.starts_with("grpc_server_")
+                && !line.ends_with(" 0")
+                && (line.contains("_total{") || line.contains("_count{"))
+        };
+        let range = r#"grpc_method="Range",grpc_service="etcdserverpb.KV",grpc_type="unary""#;
+        let counted = text.lines().filter(is_counted).map(|line| line.replace(range, "…"));
+        assert_eq!(
+            Vec::from_iter(counted),
+            [
+                r#"grpc_server_handled_total{grpc_code="OK",…} 1"#,
+                r#"grpc_server_handled_total{grpc_code="Canceled",…} 1"#,
+                r#"grpc_server_handled_total{grpc_code="OutOfRange",…} 1"#,
+                "grpc_server_handling_seconds_count{…} 3",
+                "grpc_server_started_total{…} 3",
+            ]
+        );
+        assert!(text.contains(r#"Watch",grpc_type="bidi_stream"}"#));
+        assert!(text.contains(r#"Maintenance",grpc_type="server_stream"}"#));
     }
 }

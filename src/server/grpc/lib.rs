@@ -72,7 +72,7 @@ mod write_batcher;
 pub use backend::SnapshotBytes;
 pub use backend::{Backend, Backends, Identity};
 pub use call::TIMEOUT as CALL_TIMEOUT;
-pub use call_metrics::{CODES, CallMetrics, MethodMetrics};
+pub use call_metrics::CallMetrics;
 pub use gateway::MetricsPage;
 pub use maintenance::ETCD_VERSION;
 pub use server::{Accepted, GrpcLimits, NativeServer, Server, ThreadParts};

@@ -5,12 +5,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use prometheus::IntGauge;
-
 use super::status::NodeView;
 use kvraft_limits::Limits;
 use kvraft_net::memory_budget::MemoryBudget;
-use kvraft_observe::{MetricError, Registry, memory_limit};
+use kvraft_observe::{Registry, memory_limit, report};
 use kvraft_peer::WireFormat;
 use kvraft_storage::Disk;
 
@@ -69,28 +67,12 @@ pub async fn follow_memory_limit<C: WireFormat, D: Disk>(
     }
 }
 
-pub struct MemoryMetrics {
-    budget: Arc<MemoryBudget>,
-    used: IntGauge,
-    limit: IntGauge,
-}
-
-impl MemoryMetrics {
-    pub fn new(registry: &Registry, budget: Arc<MemoryBudget>) -> Result<Self, MetricError> {
-        let used = registry.gauge(
-            "kvraft_client_memory_bytes",
-            "Memory reserved for the requests, responses and watches of clients.",
-        )?;
-        let limit = registry.gauge(
-            "kvraft_client_memory_limit_bytes",
-            "Budget of memory for the requests, responses and watches of clients.",
-        )?;
-        Ok(MemoryMetrics { budget, used, limit })
-    }
-
-    pub fn refresh(&self) {
-        self.used.set(self.budget.used() as i64);
-        self.limit.set(self.budget.limit() as i64);
+pub fn report(registry: &Registry, budget: &MemoryBudget) {
+    report! { registry;
+        Gauge "kvraft_client_memory_bytes" = budget.used(),
+            "Memory reserved for the requests, responses and watches of clients.";
+        Gauge "kvraft_client_memory_limit_bytes" = budget.limit(),
+            "Budget of memory for the requests, responses and watches of clients.";
     }
 }
 

@@ -81,7 +81,6 @@ mod known_bug;
 pub mod link_metrics;
 mod local_reads;
 mod log_file;
-pub mod metric_set;
 pub mod metrics;
 mod node_parts;
 mod panic_report;

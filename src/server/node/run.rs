@@ -235,9 +235,10 @@ fn open<C: WireFormat>(
     }
     let (registry, calls) = (Registry::new("kvnode")?, Rc::new(CallMetrics::new()));
     let random = Random::from_seed(rand::random());
-    let metrics = NodeMetrics::new(&registry, config.node, calls.clone())?;
+    registry.register(calls.durations())?;
+    let metrics = NodeMetrics::new(&registry)?;
     metrics.found_corrupt(report.damaged.len());
-    let (addresses, delivery) = (config.join_addresses(), metrics.delivery().clone());
+    let (addresses, delivery) = (config.join_addresses(), metrics.delivery.clone());
     let delay = Duration::from_millis(config.link_delay_millis);
     let peers = Peers::new(config.cluster, config.node, random, addresses, delivery)
         .with_notifier(inbox.notifier().clone())

@@ -9,8 +9,6 @@ use tokio::sync::Semaphore;
 
 use super::admin_metrics::AdminMetrics;
 use super::audited_control::{AuditedControl, ControlServices};
-use super::auth_metrics::AuthMetrics;
-use super::client_memory::MemoryMetrics;
 use super::client_metrics::ClientMetrics;
 use super::client_probe::ClientProbe;
 use super::client_server::{ClientServer, ClientServices, StateReader};
@@ -18,7 +16,6 @@ use super::condition::ConditionMonitor;
 use super::control_server::ControlServer;
 use super::etcd_port::EtcdPort;
 use super::grpc_backend::ServedState;
-use super::host_metrics::HostMetrics;
 use super::hosting::{HostServices, ReadinessCheck};
 use super::node_parts::{AbortOnDrop, LISTEN_TIMEOUT, NodeParts, spawn};
 use super::probe::NodeProbe;
@@ -26,7 +23,6 @@ use super::read_batcher::ReadBatcher;
 use super::saved_faults::SavedFaults;
 use super::sender::PEER_LIMITS;
 use super::tls::{NodeSecurity, is_of_local_cluster};
-use super::watch_metrics::WatchMetrics;
 use super::{NodeError, hold};
 use kvraft_config::{Address, NodeConfig};
 use kvraft_control::ServedRequests;
@@ -118,22 +114,17 @@ pub async fn serve<C: WireFormat, D: Disk + 'static>(
         readiness,
         condition,
         view: node.view.clone(),
+        registry: node.registry.clone(),
         metrics: node.metrics.clone(),
+        calls: node.calls.clone(),
         peers: node.peers.clone(),
         peer_server: node.peer_server.clone(),
         hub: node.hub.clone(),
-        watch_metrics: WatchMetrics::new(&node.registry)?,
-        memory_metrics: MemoryMetrics::new(&node.registry, node.in_flight.budget.clone())?,
+        budget: node.in_flight.budget.clone(),
         tls_metrics: TlsMetrics::new(&node.registry, node.security.acceptors())?,
-        auth_metrics: AuthMetrics::new(
-            &node.registry,
-            node.access.control.clone(),
-            node.audit.clone(),
-        )?,
-        host_metrics: HostMetrics::new(
-            &node.registry,
-            host.map(|it| it.known.clone()).unwrap_or_default(),
-        )?,
+        access: node.access.control.clone(),
+        audit: node.audit.clone(),
+        hosts: host.map(|host| host.known.clone()).unwrap_or_default(),
         sockets,
     };
     let probe: Rc<dyn ProbeSource> = Rc::new(probe);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::task::JoinHandle;
 
-use super::link_metrics::LinkMetrics;
+use super::metrics::NodeMetrics;
 use super::send_queue::{QueuedMessage, SendQueue, SendQueueLimits};
 use super::sender::PeerSender;
 use kvraft_chaos::link::Policy;
@@ -221,7 +221,7 @@ fn a_peer_is_reached_at_the_first_url_that_works() {
 
 fn peers(join_addresses: BTreeMap<NodeId, Address>) -> Peers {
     let registry = Registry::new("kvtest").unwrap();
-    let delivery = LinkMetrics::new(&registry).unwrap().delivery().clone();
+    let delivery = NodeMetrics::new(&registry).unwrap().delivery;
     Peers::new(CLUSTER, US, Random::from_seed(1), join_addresses, delivery)
 }
 

@@ -1,61 +1,22 @@
 //! Metrics of watches, under kvraft's names and under etcd's, so that dashboards for etcd work.
 
-use prometheus::{IntCounter, IntGauge};
-
 use kvraft_grpc::watch::HubStats;
-use kvraft_observe::{MetricError, Registry};
+use kvraft_observe::{Registry, report};
 
-/// Metrics of watches.
-#[derive(Debug)]
-pub struct WatchMetrics {
-    watches: [IntGauge; 2],
-    feeds: [IntGauge; 2],
-    behind: [IntGauge; 2],
-    events: [IntCounter; 2],
-}
-
-impl WatchMetrics {
-    pub fn new(registry: &Registry) -> Result<WatchMetrics, MetricError> {
-        let gauges = |ours: &str, etcds: &str, help: &str| -> Result<_, MetricError> {
-            Ok([registry.gauge(ours, help)?, registry.gauge(etcds, help)?])
-        };
-        let events = "Events sent to watching clients.";
-        Ok(WatchMetrics {
-            watches: gauges(
-                "kvraft_watch_watches",
-                "etcd_debugging_mvcc_watcher_total",
-                "Number of open watches.",
-            )?,
-            feeds: gauges(
-                "kvraft_watch_streams",
-                "etcd_debugging_mvcc_watch_stream_total",
-                "Watch streams of clients, and of local services that wait for a change.",
-            )?,
-            behind: gauges(
-                "kvraft_watch_behind",
-                "etcd_debugging_mvcc_slow_watcher_total",
-                "Watches that are catching up with earlier changes.",
-            )?,
-            events: [
-                registry.counter("kvraft_watch_events_total", events)?,
-                registry.counter("etcd_debugging_mvcc_events_total", events)?,
-            ],
-        })
-    }
-
-    /// Copies the values of the hub.
-    pub fn refresh(&self, stats: &HubStats) {
-        let values = [
-            (&self.watches, stats.watches),
-            (&self.feeds, stats.feeds),
-            (&self.behind, stats.behind),
-        ];
-        for (gauges, value) in values {
-            gauges.iter().for_each(|gauge| gauge.set(value as i64));
-        }
-        for counter in &self.events {
-            counter.inc_by(stats.events.saturating_sub(counter.get()));
-        }
+pub fn report(registry: &Registry, stats: &HubStats) {
+    let watches = "Number of open watches.";
+    let feeds = "Watch streams of clients, and of local services that wait for a change.";
+    let behind = "Watches that are catching up with earlier changes.";
+    let events = "Events sent to watching clients.";
+    report! { registry;
+        Gauge "kvraft_watch_watches" = stats.watches, watches;
+        Gauge "etcd_debugging_mvcc_watcher_total" = stats.watches, watches;
+        Gauge "kvraft_watch_streams" = stats.feeds, feeds;
+        Gauge "etcd_debugging_mvcc_watch_stream_total" = stats.feeds, feeds;
+        Gauge "kvraft_watch_behind" = stats.behind, behind;
+        Gauge "etcd_debugging_mvcc_slow_watcher_total" = stats.behind, behind;
+        Counter "kvraft_watch_events_total" = stats.events, events;
+        Counter "etcd_debugging_mvcc_events_total" = stats.events, events;
     }
 }
 
@@ -66,10 +27,8 @@ mod tests {
     #[test]
     fn both_metric_names_have_the_same_value() {
         let registry = Registry::new("kvtest").unwrap();
-        let metrics = WatchMetrics::new(&registry).unwrap();
-        metrics.refresh(&HubStats { watches: 3, feeds: 2, behind: 1, events: 4 });
-        metrics.refresh(&HubStats { watches: 5, feeds: 2, behind: 0, events: 7 });
-        let text = registry.render().unwrap();
+        report(&registry, &HubStats { watches: 5, feeds: 2, behind: 0, events: 7 });
+        let text = registry.render();
         for line in [
             "kvraft_watch_watches 5",
             "kvraft_watch_streams 2",

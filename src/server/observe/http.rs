@@ -51,7 +51,7 @@ const TEXT: &str = "text/plain; charset=utf-8";
 /// Interface to the program that is being monitored. The server calls it on its own thread, so the
 /// methods must not block.
 pub trait ProbeSource {
-    /// Copies values that are kept elsewhere into their gauges. Called before each scrape.
+    /// [Reports](crate::report) the values that are kept elsewhere. Called before each scrape.
     fn refresh(&self);
 
     /// Returns `Ok` if the program can do its work, otherwise a readable reason.
@@ -215,16 +215,12 @@ impl Drop for HttpServer {
     }
 }
 
-/// Binds with SO_REUSEADDR, so that a restarted program gets its port back while old connections
-/// linger.
+/// The standard library binds with SO_REUSEADDR, so a restarted program gets its port back while
+/// old connections linger.
 fn listen(address: SocketAddr) -> io::Result<TcpListener> {
-    let socket = match address {
-        SocketAddr::V4(_) => tokio::net::TcpSocket::new_v4()?,
-        SocketAddr::V6(_) => tokio::net::TcpSocket::new_v6()?,
-    };
-    socket.set_reuseaddr(true)?;
-    socket.bind(address)?;
-    socket.listen(64)
+    let listener = std::net::TcpListener::bind(address)?;
+    listener.set_nonblocking(true)?;
+    TcpListener::from_std(listener)
 }
 
 async fn serve(
@@ -370,13 +366,7 @@ fn boxed_body(body: Full<Bytes>) -> RouteBody {
 /// Returns the response for `/metrics`, with current values.
 pub fn metrics(registry: &Registry, probe: &dyn ProbeSource) -> Response<Full<Bytes>> {
     probe.refresh();
-    match registry.render() {
-        Ok(text) => reply(StatusCode::OK, METRICS_TYPE, text),
-        Err(error) => {
-            let why = format!("the metrics cannot be rendered: {error}\n");
-            reply(StatusCode::INTERNAL_SERVER_ERROR, TEXT, why)
-        }
-    }
+    reply(StatusCode::OK, METRICS_TYPE, registry.render())
 }
 
 struct Handlers {

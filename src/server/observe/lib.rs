@@ -17,12 +17,11 @@
 //!   [`MetricsToken`] restricts them further.
 //!
 //! Values that are already kept elsewhere, such as a replica's status, are not updated on every
-//! change. They are copied into gauges before each scrape: see [`ProbeSource::refresh`].
+//! change. They are reported before each scrape: see [`ProbeSource::refresh`].
 
 pub mod build_info;
 #[cfg(feature = "otel")]
 pub mod export;
-mod histogram_alias;
 mod http;
 pub mod log;
 mod memory;
@@ -30,7 +29,6 @@ mod metrics_token;
 pub mod origin_policy;
 mod process;
 mod registry;
-mod static_counters;
 mod tls_metrics;
 
 pub use http::{
@@ -39,9 +37,9 @@ pub use http::{
 };
 pub use memory::{available_memory, memory_limit};
 pub use metrics_token::MetricsToken;
-pub use process::{ProcessStats, ProcessStatsError};
-pub use registry::{LATENCY_BUCKETS, MetricError, Registry};
-pub use static_counters::{StaticCounters, StaticHistograms};
+pub use process::ProcessStats;
+pub use prometheus::Error as MetricError;
+pub use registry::{LATENCY_BUCKETS, Labels, MetricKind, Registry, SampleValue};
 pub use tls_metrics::TlsMetrics;
 
 /// Version of this build, from the package.

@@ -3,16 +3,11 @@
 //! They are read from `/proc/<pid>/{stat,fd,limits}`. So the same code works for this
 //! process and for any other process of the same user, such as the nodes in a benchmark.
 
-use std::io::ErrorKind::NotFound;
-use std::path::PathBuf;
-
-use nix::errno::Errno;
-use nix::sys::resource::{Resource, getrlimit};
+use procfs::ProcResult;
 use procfs::process::{LimitValue, Process};
-use procfs::{ProcError, ProcResult};
 
 /// Statistics of a process at one moment.
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct ProcessStats {
     /// User and system time of all threads, in steps of 10 ms.
     pub cpu_seconds: f64,
@@ -28,60 +23,33 @@ pub struct ProcessStats {
     pub start_time_seconds: f64,
 }
 
-/// Error for a file under `/proc` that cannot be read or parsed.
-#[derive(Debug, thiserror::Error)]
-pub enum ProcessStatsError {
-    #[error("cannot read {path}: {source} (is the process gone?)", path = path.display())]
-    Read { path: PathBuf, source: std::io::Error },
-    #[error("{path} lacks {what}; is this Linux?", path = path.display())]
-    Malformed { path: PathBuf, what: &'static str },
-}
-
-impl ProcessStatsError {
-    /// Returns this process's limit of open files, if the read failed because it has reached it.
-    pub(crate) fn reached_fd_limit(&self) -> Option<u64> {
-        let ProcessStatsError::Read { source, .. } = self else { return None };
-        let (limit, _) = getrlimit(Resource::RLIMIT_NOFILE).ok()?;
-        (source.raw_os_error() == Some(Errno::EMFILE as i32)).then_some(limit)
-    }
-}
-
 impl ProcessStats {
     /// Returns the statistics of this process.
-    pub fn of_self() -> Result<ProcessStats, ProcessStatsError> {
-        ProcessStats::read(PathBuf::from("/proc/self"))
+    pub fn of_self() -> ProcResult<ProcessStats> {
+        let stats = ProcessStats::read(&Process::myself()?)?;
+        // Our own directory is open, and is counted too.
+        Ok(ProcessStats { open_fds: stats.open_fds.saturating_sub(1), ..stats })
     }
 
     /// Returns the statistics of process `pid`, which must belong to the current user.
-    pub fn of_process(pid: u32) -> Result<ProcessStats, ProcessStatsError> {
-        ProcessStats::read(PathBuf::from(format!("/proc/{pid}")))
+    pub fn of_process(pid: u32) -> ProcResult<ProcessStats> {
+        ProcessStats::read(&Process::new(pid.cast_signed())?)
     }
 
-    fn read(path: PathBuf) -> Result<ProcessStats, ProcessStatsError> {
-        let read = || -> ProcResult<ProcessStats> {
-            let process = Process::new_with_root(path.clone())?;
-            let stat = process.stat()?;
-            let seconds = |ticks: u64| ticks as f64 / procfs::ticks_per_second() as f64;
-            Ok(ProcessStats {
-                cpu_seconds: seconds(stat.utime + stat.stime),
-                resident_bytes: stat.rss * procfs::page_size(),
-                virtual_bytes: stat.vsize,
-                threads: stat.num_threads as u64,
-                // Our own directory is open, and is counted too.
-                open_fds: (process.fd_count()? as u64)
-                    .saturating_sub(path.ends_with("self").into()),
-                max_fds: match process.limits()?.max_open_files.soft_limit {
-                    LimitValue::Value(limit) => Some(limit),
-                    LimitValue::Unlimited => None,
-                },
-                start_time_seconds: procfs::boot_time_secs()? as f64 + seconds(stat.starttime),
-            })
-        };
-        read().map_err(|error| match error {
-            ProcError::NotFound(_) => ProcessStatsError::Read { path, source: NotFound.into() },
-            ProcError::Incomplete(_) => ProcessStatsError::Malformed { path, what: "a field" },
-            ProcError::Io(source, _) => ProcessStatsError::Read { path, source },
-            other => ProcessStatsError::Read { path, source: std::io::Error::other(other) },
+    fn read(process: &Process) -> ProcResult<ProcessStats> {
+        let stat = process.stat()?;
+        let seconds = |ticks: u64| ticks as f64 / procfs::ticks_per_second() as f64;
+        Ok(ProcessStats {
+            cpu_seconds: seconds(stat.utime + stat.stime),
+            resident_bytes: stat.rss * procfs::page_size(),
+            virtual_bytes: stat.vsize,
+            threads: stat.num_threads as u64,
+            open_fds: process.fd_count()? as u64,
+            max_fds: match process.limits()?.max_open_files.soft_limit {
+                LimitValue::Value(limit) => Some(limit),
+                LimitValue::Unlimited => None,
+            },
+            start_time_seconds: procfs::boot_time_secs()? as f64 + seconds(stat.starttime),
         })
     }
 }
@@ -94,7 +62,7 @@ mod tests {
     #[test]
     fn a_missing_process_is_an_error() {
         let gone = ProcessStats::of_process(u32::MAX).unwrap_err().to_string();
-        assert!(gone.contains("gone"), "{gone}");
+        assert!(gone.contains("not found"), "{gone}");
     }
 
     #[test]

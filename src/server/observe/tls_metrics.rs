@@ -2,18 +2,14 @@
 
 use std::rc::Rc;
 
-use prometheus::{IntCounterVec, IntGaugeVec};
-
-use super::{MetricError, Registry};
+use super::{MetricError, Registry, report};
 use kvraft_net::tls::Acceptor;
 
 /// Metrics of the ports of one program, which share their credentials.
 #[derive(Debug)]
 pub struct TlsMetrics {
+    registry: Registry,
     acceptors: Vec<(&'static str, Rc<Acceptor>)>,
-    expiry: IntGaugeVec,
-    unusable_files: IntGaugeVec,
-    refused: IntCounterVec,
 }
 
 impl TlsMetrics {
@@ -22,42 +18,34 @@ impl TlsMetrics {
         registry: &Registry,
         acceptors: Vec<(&'static str, Rc<Acceptor>)>,
     ) -> Result<TlsMetrics, MetricError> {
-        Ok(TlsMetrics {
-            acceptors,
-            expiry: registry.gauges(
-                "kvraft_tls_certificate_expiry_timestamp_seconds",
-                "Unix time at which this program's own certificate, or its issuer (ca), expires.",
-                &["certificate"],
-            )?,
-            unusable_files: registry.gauges(
-                "kvraft_tls_files_unusable",
-                "1 if the certificate files cannot be used, so their earlier contents still apply.",
-                &[],
-            )?,
-            refused: registry.counters(
-                "kvraft_tls_refused_connections_total",
-                "Connections that were refused before or during the TLS handshake.",
-                &["socket"],
-            )?,
-        })
+        Ok(TlsMetrics { registry: registry.clone(), acceptors })
     }
 
     pub fn refresh(&self) {
-        self.expiry.reset();
-        self.unusable_files.reset();
         let credentials = self.acceptors.iter().find_map(|(_, acceptor)| acceptor.credentials());
         let Some(credentials) = credentials else { return };
         if let Some(own) = credentials.certificate() {
-            self.expiry.with_label_values(&["own"]).set(own.not_after as i64);
             let issuers = credentials.authorities().into_iter().filter(|ca| ca.name == own.issuer);
-            if let Some(time) = issuers.map(|ca| ca.not_after).max() {
-                self.expiry.with_label_values(&["ca"]).set(time as i64);
+            let issuer = issuers.map(|ca| ("ca", ca.not_after)).max();
+            for (whose, time) in issuer.into_iter().chain([("own", own.not_after)]) {
+                report! { self.registry;
+                    Gauge "kvraft_tls_certificate_expiry_timestamp_seconds" {certificate: whose}
+                        = time,
+                        "Unix time at which this program's own certificate, or its issuer (ca), \
+                         expires.";
+                }
             }
         }
-        self.unusable_files.with_label_values::<&str>(&[]).set(credentials.is_outdated().into());
+        report! { self.registry;
+            Gauge "kvraft_tls_files_unusable" = credentials.is_outdated(),
+                "1 if the certificate files cannot be used, so their earlier contents still apply.";
+        }
         for (socket, acceptor) in &self.acceptors {
-            let counter = self.refused.with_label_values(&[socket]);
-            counter.inc_by(acceptor.refused().saturating_sub(counter.get()));
+            let refused = acceptor.refused();
+            report! { self.registry;
+                Counter "kvraft_tls_refused_connections_total" {socket: socket} = refused,
+                    "Connections that were refused before or during the TLS handshake.";
+            }
         }
     }
 }

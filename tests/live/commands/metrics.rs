@@ -168,6 +168,37 @@ fn the_manual_lists_every_metric() {
     }
 }
 
+/// The rules are those of Prometheus. Equivalents of etcd's metrics have etcd's names, so that its
+/// dashboards work.
+#[test]
+fn the_names_follow_the_conventions() {
+    let prefix = "^(kvraft|process|grpc_server|etcd_(server|disk|network|mvcc|cluster|debugging))_";
+    let prefix = Regex::new(prefix).unwrap();
+    let not_base_unit = "_(ms|millis|micros|milliseconds|kb|mb|minutes|percent)(_total)?$";
+    let not_base_unit = Regex::new(not_base_unit).unwrap();
+    let sections = ["Nodes", "The supervisor", "Nodes and the supervisor"];
+    for row in sections.into_iter().flat_map(documented_rows) {
+        let name = row.split('`').nth(1).unwrap();
+        assert!(prefix.is_match(name), "{name} must begin with kvraft_, or be one of etcd's");
+        assert!(!not_base_unit.is_match(name), "{name} must use _seconds, _bytes or _ratio");
+        // etcd has gauges there that end in `_total`.
+        if !name.starts_with("etcd_debugging_") {
+            assert_eq!(row.contains("| counter |"), name.ends_with("_total"), "{name}");
+        }
+    }
+}
+
+#[test]
+fn the_series_of_a_removed_peer_disappear() {
+    let cluster = TestCluster::local(3);
+    let leader = cluster.address(cluster.leader(), "http");
+    let follower = cluster.follower().to_string();
+    let connected = format!("kvraft_peer_connected{{peer=\"{follower}\"}}");
+    assert!(scrape(&leader).contains(&connected));
+    cluster.ok(&["member", "remove", &follower]);
+    wait_until("the series stays", || !scrape(&leader).contains(&connected));
+}
+
 /// Metrics that the alerts and dashboards of etcd's mixin use.
 const ETCD_MIXIN_METRICS: [&str; 18] = [
     "etcd_disk_backend_commit_duration_seconds_bucket",

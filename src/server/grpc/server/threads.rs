@@ -10,6 +10,7 @@ use tokio::net::TcpStream;
 
 use super::{NativeServer, Server};
 use crate::backend::Backends;
+use crate::call_metrics::CallMetrics;
 use crate::gateway::RenderMetrics;
 use crate::query_offload::QueryOffloader;
 use crate::startup_grace::StartupGrace;
@@ -35,7 +36,7 @@ impl Server {
     pub fn for_another_thread(&self) -> impl FnOnce(ThreadParts) -> Server + Send + use<> {
         let Server { limits, gateway_errors, .. } = *self;
         let admission = self.admission.for_another_thread();
-        let call_metrics = self.call_metrics.for_another_thread();
+        let call_metrics = CallMetrics::clone(&self.call_metrics);
         let acceptor = self.acceptor.for_another_thread();
         let startup_grace = StartupGrace::clone(&self.startup_grace);
         let offloader = QueryOffloader::clone(&self.offloader);

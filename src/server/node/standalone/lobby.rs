@@ -1,6 +1,6 @@
 //! A host that has no running node yet. It answers health checks and other hosts meanwhile.
 
-use std::cell::{OnceCell, RefCell};
+use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -8,7 +8,8 @@ use tokio::time::{Instant, sleep};
 
 use super::HostError;
 use super::host::{Host, Removal};
-use crate::host_metrics::HostMetrics;
+use crate::host_metrics;
+use crate::hosting::KnownHosts;
 use crate::node_parts::{AbortOnDrop, spawn};
 use crate::servers::{bind_native, bind_peers, serve_http};
 use crate::tls::NodeSecurity;
@@ -51,7 +52,8 @@ struct Waiting {
     reason: RefCell<String>,
     /// `None` while this host cannot take part in a founding.
     description: RefCell<Option<Description>>,
-    metrics: OnceCell<HostMetrics>,
+    /// Registry of the HTTP server, and what it reports.
+    metrics: RefCell<(Registry, Rc<KnownHosts>)>,
 }
 
 pub struct Lobby {
@@ -329,8 +331,7 @@ impl Lobby {
             (Rc::new(Registry::new("kvnode")?), MetricsToken::read(&config.clients));
         let token =
             token.map_err(|it| crate::tls::unusable_file(config, "serve metrics at", it))?;
-        let metrics = HostMetrics::new(&registry, self.host.known.clone())?;
-        self.waiting.metrics.get_or_init(|| metrics);
+        self.waiting.metrics.replace((Registry::clone(&registry), self.host.known.clone()));
         let http = serve_http(config, &security, token, registry, self.waiting.clone(), None);
         self.servers = Some((tasks, http.await?));
         Ok(())
@@ -347,7 +348,8 @@ impl Lobby {
 
 impl ProbeSource for Waiting {
     fn refresh(&self) {
-        self.metrics.get().into_iter().for_each(HostMetrics::refresh);
+        let (registry, known) = &*self.metrics.borrow();
+        host_metrics::report(registry, known);
     }
 
     fn ready(&self) -> Result<(), String> {

@@ -3,7 +3,6 @@
 use std::cell::{Cell, RefCell};
 
 use futures::FutureExt;
-use prometheus::IntGauge;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::*;
@@ -11,14 +10,16 @@ use super::*;
 /// Monitored program that counts the scrapes.
 struct Program {
     scrapes: Cell<i64>,
-    gauge: IntGauge,
+    registry: Rc<Registry>,
     ready: RefCell<Result<(), String>>,
 }
 
 impl ProbeSource for Program {
     fn refresh(&self) {
         self.scrapes.set(self.scrapes.get() + 1);
-        self.gauge.set(self.scrapes.get());
+        crate::report! { self.registry;
+            Gauge "kvraft_looks" = self.scrapes.get(), "How often it was scraped.";
+        }
     }
     fn ready(&self) -> Result<(), String> {
         self.ready.borrow().clone()
@@ -34,8 +35,8 @@ fn start_with(
     routes: Option<Rc<dyn ExtraRoutes>>,
 ) -> (HttpServer, Rc<Program>) {
     let registry = Rc::new(Registry::new("kvtest").unwrap());
-    let gauge = registry.gauge("kvraft_looks", "How often it was scraped.").unwrap();
-    let program = Program { scrapes: Cell::new(0), gauge, ready: RefCell::new(Ok(())) };
+    let program =
+        Program { scrapes: Cell::new(0), registry: registry.clone(), ready: RefCell::new(Ok(())) };
     let program = Rc::new(program);
     let observed = Rc::clone(&program) as Rc<dyn ProbeSource>;
     let loopback = "127.0.0.1:0".parse().unwrap();
