@@ -90,16 +90,8 @@ pub enum SidecarState {
     Stopping,
 }
 
-impl SidecarState {
-    pub fn as_str(self) -> &'static str {
-        match self {
-            SidecarState::Starting => "starting",
-            SidecarState::Running => "running",
-            SidecarState::BackingOff => "backing-off",
-            SidecarState::Stopping => "stopping",
-        }
-    }
-}
+kvraft_text::impl_words!(SidecarState:
+    Starting = "starting", Running = "running", BackingOff = "backing-off", Stopping = "stopping");
 
 /// Sample of the cluster's throughput. Rates are per second, and `None` if no node reported.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

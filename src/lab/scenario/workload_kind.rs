@@ -1,25 +1,38 @@
 //! Kinds of workload that the clients of a live cluster can run.
 
-use std::fmt;
-use std::str::FromStr;
-
 use serde::Serialize;
+use strum::{Display, EnumString, IntoStaticStr, VariantArray, VariantNames};
 
 /// Kind of operations. Each kind has its own keys.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-#[serde(rename_all = "kebab-case")]
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Serialize,
+    Display,
+    EnumString,
+    IntoStaticStr,
+    VariantArray,
+    VariantNames,
+)]
+#[serde(into = "&'static str")]
+#[strum(serialize_all = "kebab-case", parse_err_ty = UnknownWorkload, parse_err_fn = unknown)]
 pub enum WorkloadKind {
     /// Reads and writes, as on a classic register.
     Register,
     /// Mostly compare-and-swap. No update may be lost.
-    #[serde(rename = "cas")]
+    #[strum(serialize = "cas")]
     CompareAndSwap,
     /// Appends, reads and deletes on several keys. A value shows its whole history, so few errors
     /// stay hidden.
     MultiKey,
     /// Transactions with several steps on several keys. Values that are read together must have
     /// existed together.
-    #[serde(rename = "txn")]
+    #[strum(serialize = "txn")]
     Transaction,
     /// Leases that are kept alive, revoked or left to end. Their keys must disappear with them, and
     /// not earlier.
@@ -35,17 +48,7 @@ pub enum WorkloadKind {
 }
 
 impl WorkloadKind {
-    pub const ALL: &[WorkloadKind] = &[
-        WorkloadKind::Register,
-        WorkloadKind::CompareAndSwap,
-        WorkloadKind::MultiKey,
-        WorkloadKind::Transaction,
-        WorkloadKind::Lease,
-        WorkloadKind::Lock,
-        WorkloadKind::LockService,
-        WorkloadKind::Watch,
-        WorkloadKind::Kubernetes,
-    ];
+    pub const ALL: &[WorkloadKind] = <WorkloadKind as VariantArray>::VARIANTS;
 
     /// Kinds that use the native client.
     pub const NATIVE: [WorkloadKind; 3] =
@@ -67,44 +70,16 @@ impl WorkloadKind {
     }
 
     pub fn name(self) -> &'static str {
-        match self {
-            WorkloadKind::Register => "register",
-            WorkloadKind::CompareAndSwap => "cas",
-            WorkloadKind::MultiKey => "multi-key",
-            WorkloadKind::Transaction => "txn",
-            WorkloadKind::Lease => "lease",
-            WorkloadKind::Lock => "lock",
-            WorkloadKind::LockService => "lock-service",
-            WorkloadKind::Watch => "watch",
-            WorkloadKind::Kubernetes => "kubernetes",
-        }
-    }
-}
-
-impl fmt::Display for WorkloadKind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(self.name())
+        self.into()
     }
 }
 
 /// Name that no kind of workload has.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("`{0}` is not a workload; choose from {all}",
+    all = <WorkloadKind as VariantNames>::VARIANTS.join(", "))]
 pub struct UnknownWorkload(pub String);
 
-impl fmt::Display for UnknownWorkload {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let known: Vec<_> = WorkloadKind::ALL.iter().map(|kind| kind.name()).collect();
-        write!(f, "`{}` is not a workload; choose from {}", self.0, known.join(", "))
-    }
-}
-
-impl std::error::Error for UnknownWorkload {}
-
-impl FromStr for WorkloadKind {
-    type Err = UnknownWorkload;
-
-    fn from_str(text: &str) -> Result<WorkloadKind, UnknownWorkload> {
-        let kind = WorkloadKind::ALL.iter().find(|kind| kind.name() == text);
-        kind.copied().ok_or_else(|| UnknownWorkload(text.to_owned()))
-    }
+fn unknown(name: &str) -> UnknownWorkload {
+    UnknownWorkload(name.to_owned())
 }

@@ -80,24 +80,8 @@ fn suggestion(message: &str) -> Option<String> {
     }
     let mut quoted = message.split('`').skip(1).step_by(2);
     let given = quoted.next()?;
-    let (distance, closest) = quoted.map(|key| (edit_distance(given, key), key)).min()?;
+    let (distance, closest) = quoted.map(|key| (strsim::levenshtein(given, key), key)).min()?;
     (distance <= 1 + given.chars().count() / 3).then(|| closest.to_owned())
-}
-
-/// Levenshtein distance: number of characters to insert, remove or replace to turn `a` into `b`.
-pub(super) fn edit_distance(a: &str, b: &str) -> usize {
-    let b: Vec<char> = b.chars().collect();
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, from) in a.chars().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, to) in b.iter().enumerate() {
-            let replaced = diagonal + usize::from(from != *to);
-            diagonal = row[j + 1];
-            row[j + 1] = replaced.min(diagonal + 1).min(row[j] + 1);
-        }
-    }
-    row[b.len()]
 }
 
 /// Replaces the file at `path` durably and atomically. Only its owner can read it.

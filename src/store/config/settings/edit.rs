@@ -9,7 +9,7 @@ use serde_json::Value as Json;
 use toml_edit::{Array, DocumentMut, Item, Key, Table, TableLike, Value};
 
 use super::{SETTINGS, Setting};
-use crate::file::{edit_distance, parse_document, read_text};
+use crate::file::{parse_document, read_text};
 use crate::quota::Quota;
 use crate::side_files::SideFiles;
 use crate::{ClusterConfig, ConfigError, LockedFile, SlowMotion, replace_file};
@@ -131,7 +131,7 @@ fn similar_key(key: &str) -> Option<&'static str> {
     let name = key.rsplit('.').next()?;
     let distance = |setting: &Setting| match setting.name().starts_with(name) && name.len() > 3 {
         true => 1,
-        false => edit_distance(name, setting.name()),
+        false => strsim::levenshtein(name, setting.name()),
     };
     let closest = SETTINGS.iter().min_by_key(|setting| distance(setting))?;
     (distance(closest) <= 1 + name.len() / 3).then_some(closest.key)
