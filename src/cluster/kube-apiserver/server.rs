@@ -8,7 +8,6 @@ use std::process::Command;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use tokio::sync::OnceCell;
 use tokio::time::{sleep, timeout};
 
 use crate::files::Files;
@@ -83,7 +82,6 @@ impl ServerError {
 /// Running server. It ends when this value is dropped, or when this process exits.
 pub struct ApiServer {
     reaper: Process,
-    exit: OnceCell<Exit>,
     files: Files,
     probe: Probe,
 }
@@ -101,7 +99,7 @@ impl ApiServer {
         // Collecting garbage less often saves a fifth of the start's CPU time.
         command.env("GOGC", "400");
         let reaper = Process::of_child(spawn::detached_with_stdout(command, &files.log())?)?;
-        Ok(ApiServer { reaper, exit: OnceCell::new(), files, probe })
+        Ok(ApiServer { reaper, files, probe })
     }
 
     /// Waits until the server has finished its own writes. Must run on a `LocalSet`.
@@ -126,8 +124,7 @@ impl ApiServer {
 
     /// Waits until the server exits.
     pub async fn exited(&self) -> ServerError {
-        let wait = async || self.reaper.ended().await.unwrap_or(Exit::Unknown);
-        let exit = *self.exit.get_or_init(wait).await;
+        let exit = self.reaper.ended().await.unwrap_or(Exit::Unknown);
         ServerError::Exited { exit, log: self.last_lines() }
     }
 

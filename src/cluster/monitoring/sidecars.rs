@@ -31,7 +31,7 @@ use kvraft_config::ClusterDirectory;
 use kvraft_control::{MonitoringRequest, MonitoringStatus, SidecarState, SidecarStatus};
 use kvraft_process::port_holder::is_taken;
 use kvraft_process::spawn::{detached_with_stdout, last_lines_from, open_stderr_file};
-use kvraft_process::{self as process, Notifier, Process, Signal, descendants};
+use kvraft_process::{self as process, Notifier, Process, descendants};
 use kvraft_types::NodeId;
 
 /// Maximum wait for a program to be ready. After that, the client gets the current status.
@@ -330,7 +330,7 @@ impl Monitoring {
                 // An earlier supervisor may have left the program running. Searching all processes
                 // is expensive, so this is done once and not after every change.
                 if let Ok(Some(process)) = self.find_sidecar_process(sidecar) {
-                    self.stop_sidecar(&process).await;
+                    stop(&process).await;
                 }
                 self.remove_sidecar(sidecar);
                 backoff = MIN_BACKOFF;
@@ -445,26 +445,9 @@ impl Monitoring {
             () = ready => {}
         }
         self.set_sidecar_state(sidecar, SidecarState::Stopping, None);
-        self.stop_sidecar(process).await;
+        stop(process).await;
         self.set_process(sidecar, None, 0);
         WatchOutcome::Unwanted
-    }
-
-    /// Stops the descendants too, because the program may be a script whose child is the server.
-    async fn stop_sidecar(&self, process: &Process) {
-        let descendants = descendants::watch(process).unwrap_or_default();
-        let processes = || std::iter::once(process).chain(&descendants);
-        for signal in [Signal::Terminate, Signal::Kill] {
-            for process in processes() {
-                if let Err(error) = process.send(signal) {
-                    tracing::warn!(%error, pid = process.pid(), "cannot send a signal");
-                }
-            }
-            let ended = join_all(processes().map(Process::ended));
-            if tokio::time::timeout(GRACE, ended).await.is_ok() {
-                return;
-            }
-        }
     }
 
     /// Records in the history which alerts begin and end while Prometheus runs. Runs forever.
@@ -489,5 +472,15 @@ impl Monitoring {
             }
             known = Some(now);
         }
+    }
+}
+
+/// Stops the descendants too, because the program may be a script whose child is the server.
+async fn stop(process: &Process) {
+    let identities = descendants::with(&process.identity).unwrap_or(vec![process.identity.clone()]);
+    match process::stop(&identities, GRACE).await {
+        // This reaps a child.
+        Ok(_) => drop(process.ended().await),
+        Err(error) => tracing::warn!(%error, pid = process.pid(), "cannot stop a sidecar"),
     }
 }

@@ -14,10 +14,10 @@ use std::time::Duration;
 use std::{env, io};
 
 use serde::{Deserialize, Serialize};
-use tokio::time::timeout;
 
 use crate::inherited::MARKS_VARIABLE;
 use crate::spawn::program;
+use crate::stop::{send, wait};
 use crate::{Identity, Process, Signal, descendants, inherited};
 
 /// Time between SIGTERM and SIGKILL.
@@ -77,14 +77,14 @@ pub async fn end(owner: &Identity, command: Option<Identity>, grace: Duration) -
     // The descendants are listed before their parents exit, because some may lack the mark.
     let mut processes = find(owner, command.iter())?;
     send(&processes, Signal::Terminate);
-    wait(&processes, grace).await;
+    let _ = wait(&processes, grace).await;
     for _ in 0..KILL_ROUNDS {
         processes = find(owner, processes.iter().map(|process| &process.identity))?;
         if processes.is_empty() {
             return Ok(());
         }
         send(&processes, Signal::Kill);
-        wait(&processes, KILL_TIMEOUT).await;
+        let _ = wait(&processes, KILL_TIMEOUT).await;
     }
     let pids = Vec::from_iter(processes.iter().map(|process| process.pid().to_string()));
     Err(io::Error::other(format!("these processes still run: {}", pids.join(", "))))
@@ -120,20 +120,4 @@ fn find<'a>(
         }
     }
     Ok(processes)
-}
-
-async fn wait(processes: &[Process], limit: Duration) {
-    let all_ended = async {
-        for process in processes {
-            let _ = process.ended().await;
-        }
-    };
-    let _ = timeout(limit, all_ended).await;
-}
-
-fn send(processes: &[Process], signal: Signal) {
-    for process in processes {
-        // A process of another user cannot be signalled.
-        let _ = process.send(signal);
-    }
 }

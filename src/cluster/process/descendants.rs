@@ -3,18 +3,16 @@
 use std::collections::BTreeMap;
 use std::io;
 
-use crate::{Identity, Process};
+use crate::Identity;
 
-/// Watches the living descendants of `ancestor`. They can be found only while it lives.
-pub fn watch(ancestor: &Process) -> io::Result<Vec<Process>> {
-    let mut processes = Vec::new();
-    for pid in of(ancestor.pid().cast_signed())? {
-        if let Some(identity) = Identity::of(pid.cast_unsigned())? {
-            processes.extend(Process::of_identity(&identity)?);
-        }
+/// Returns a living `ancestor` and its living descendants, which can be found only while it lives.
+pub fn with(ancestor: &Identity) -> io::Result<Vec<Identity>> {
+    let mut identities = vec![ancestor.clone()];
+    for pid in of(ancestor.pid.cast_signed())? {
+        identities.extend(Identity::of(pid.cast_unsigned())?);
     }
     // After its exit, the pid may have belonged to another process.
-    Ok(if ancestor.identity.is_alive()? { processes } else { Vec::new() })
+    Ok(if ancestor.is_alive()? { identities } else { Vec::new() })
 }
 
 /// Returns the pids of the children of `ancestor`, of their children, and so on.

@@ -37,8 +37,10 @@ pub mod port_reservation;
 pub mod program;
 pub mod reaper;
 pub mod spawn;
+mod stop;
 
 pub use notifier::Notifier;
+pub use stop::stop;
 
 use std::cell::RefCell;
 use std::ffi::{OsStr, OsString};
@@ -105,6 +107,11 @@ impl Identity {
     /// True if the process is alive.
     pub fn is_alive(&self) -> io::Result<bool> {
         Ok(Identity::of(self.pid)?.as_ref() == Some(self))
+    }
+
+    /// Sends SIGKILL, unless the process has exited. Must be called inside a tokio runtime.
+    pub fn kill(&self) -> io::Result<()> {
+        Process::of_identity(self)?.map_or(Ok(()), |process| process.send(Signal::Kill))
     }
 
     /// True if the process is alive and suspended, by SIGSTOP or a similar signal.
@@ -187,12 +194,12 @@ impl Process {
         matches!(stat(self.identity.pid), Ok(Some(Stat { state: 'T' | 't', .. })))
     }
 
-    /// Waits for the process to exit.
+    /// Waits for the process to exit. Every call returns the same status.
     pub async fn ended(&self) -> io::Result<Exit> {
         drop(self.pidfd.readable().await?);
-        match self.child.borrow_mut().take() {
+        match &mut *self.child.borrow_mut() {
             None => Ok(Exit::Unknown),
-            Some(mut child) => {
+            Some(child) => {
                 // The process has exited, so this reaps it without waiting.
                 let status = child.wait()?;
                 Ok(match (status.code(), status.signal()) {

@@ -319,9 +319,7 @@ fn with_port_holder(stderr_tail: String) -> String {
 }
 
 fn kill(id: NodeId, stray: &process::Identity) {
-    let killed = process::Process::of_identity(stray).and_then(|process| {
-        process.map_or(Ok(()), |process| process.send(kvraft_process::Signal::Kill))
-    });
+    let killed = stray.kill();
     tracing::warn!(node = %id, pid = stray.pid, ?killed, "killed a stray process");
 }
 

@@ -23,7 +23,7 @@ use kvraft_config::{Address, ClusterDirectory, ignore_not_found};
 use kvraft_monitoring::Sidecar;
 use kvraft_monitoring::files::MonitoringPaths;
 use kvraft_process::port_holder::pid_of_holder;
-use kvraft_process::{self as process, Identity, Process, ProcessList, Signal};
+use kvraft_process::{self as process, Identity, ProcessList};
 
 /// Timeout of a connection to a local port, which is accepted at once or not at all.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(200);
@@ -106,12 +106,7 @@ fn sidecars(processes: &ProcessList, directory: &ClusterDirectory) -> io::Result
 
 /// Kills the cluster's Prometheus and Grafana.
 pub(crate) fn kill_sidecars(directory: &ClusterDirectory) -> io::Result<()> {
-    for identity in sidecars(&ProcessList::read()?, directory)? {
-        if let Some(process) = Process::of_identity(&identity)? {
-            process.send(Signal::Kill)?;
-        }
-    }
-    Ok(())
+    sidecars(&ProcessList::read()?, directory)?.iter().try_for_each(Identity::kill)
 }
 
 /// True if the process was started with a path in `directory`, as a renamed `kvnode` would be.

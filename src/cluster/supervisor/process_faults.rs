@@ -351,9 +351,7 @@ impl ProcessFaults {
 }
 
 fn kill_guard(guard: &Identity) {
-    let killed = Process::of_identity(guard)
-        .and_then(|process| process.map_or(Ok(()), |process| process.send(Signal::Kill)));
-    if let Err(error) = killed {
+    if let Err(error) = guard.kill() {
         tracing::warn!(pid = guard.pid, %error, "cannot stop a node's guard");
     }
 }

@@ -11,7 +11,7 @@ use kvraft_config::{Address, ClusterDirectory, ignore_not_found};
 use kvraft_control::relay::{RelayConfig, RelayReport, receive, relay_socket, send};
 use kvraft_process::program::own_program;
 use kvraft_process::spawn::{detached, program};
-use kvraft_process::{Identity, Process, Signal};
+use kvraft_process::{Identity, Process};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
@@ -63,11 +63,6 @@ pub async fn stop_if_outdated(directory: &ClusterDirectory) -> io::Result<()> {
 }
 
 pub async fn stop(directory: &ClusterDirectory) -> io::Result<()> {
-    for identity in running(directory)? {
-        if let Some(process) = Process::of_identity(&identity)? {
-            process.send(Signal::Kill)?;
-            timeout(TIMEOUT, process.ended()).await??;
-        }
-    }
+    kvraft_process::stop(&running(directory)?, Duration::ZERO).await?;
     ignore_not_found(fs::remove_file(relay_socket(directory)))
 }

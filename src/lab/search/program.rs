@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::net::unix::pipe;
-use tokio::sync::OnceCell;
 use tokio::task::{JoinHandle, spawn_local};
 use tokio::time::{Instant, timeout};
 
@@ -70,24 +69,19 @@ impl Program {
         let reaper = Process::of_child(command.spawn()?)?;
         let pipe = pipe::Receiver::from_owned_fd(reader.into())?;
         let output = spawn_local(read_lines(pipe, service.map(str::to_owned), record.clone()));
-        Ok(RunningProgram { reaper, output, exit_code: OnceCell::new() })
+        Ok(RunningProgram { reaper, output })
     }
 }
 
 pub struct RunningProgram {
     reaper: Process,
     output: JoinHandle<()>,
-    exit_code: OnceCell<i32>,
 }
 
 impl RunningProgram {
     /// Waits for the exit code.
     pub async fn ended(&self) -> io::Result<i32> {
-        let wait = async || {
-            let exit = self.reaper.ended().await?;
-            Ok(if let Exit::Code(code) = exit { code } else { 1 })
-        };
-        self.exit_code.get_or_try_init(wait).await.copied()
+        Ok(if let Exit::Code(code) = self.reaper.ended().await? { code } else { 1 })
     }
 
     /// Returns each of the program's processes that has connections, with their remote ports.

@@ -4,7 +4,7 @@ use std::io;
 use std::time::Duration;
 
 use futures::future::join_all;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use super::{LaunchError, POLL_INTERVAL, failed, name_of};
 use crate::cluster_processes::{self, ClusterProcess, Role};
@@ -14,10 +14,7 @@ use crate::state::{Mode, StateFile};
 use kvraft_advice::Kvctl;
 use kvraft_config::{ClusterDirectory, ignore_not_found};
 use kvraft_control::Stopped;
-use kvraft_process::{Identity, Process, Signal};
-
-/// Maximum wait for a process to exit after SIGKILL.
-const KILL_TIMEOUT: Duration = Duration::from_secs(5);
+use kvraft_process::Identity;
 
 /// Maximum wait for a supervisor to write a deleted `cluster.toml` again.
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -28,19 +25,12 @@ fn find(directory: &ClusterDirectory) -> Result<Vec<ClusterProcess>, LaunchError
 
 /// Ends a process, with SIGKILL after `grace`. Returns how it has ended.
 async fn stop(identity: &Identity, grace: Duration) -> io::Result<String> {
-    let Some(process) = Process::of_identity(identity)? else { return Ok("stopped".to_owned()) };
-    if !grace.is_zero() {
-        process.send(Signal::Terminate)?;
-        process.send(Signal::Continue)?;
-        if timeout(grace, process.ended()).await.is_ok() {
-            return Ok("stopped".to_owned());
-        }
+    match kvraft_process::stop(std::slice::from_ref(identity), grace).await {
+        Ok(false) => Ok("stopped".to_owned()),
+        Ok(true) => Ok(format!("killed after {grace:?}")),
+        Err(error) if error.kind() != io::ErrorKind::TimedOut => Err(error),
+        Err(_) => Ok(format!("still there: pid {}", identity.pid)),
     }
-    process.send(Signal::Kill)?;
-    Ok(match timeout(KILL_TIMEOUT, process.ended()).await {
-        Ok(_) => format!("killed after {grace:?}"),
-        Err(_) => format!("still there: pid {}", identity.pid),
-    })
 }
 
 /// Stops the processes that pass `test`. Returns the nodes among them, or `None` if none ran.

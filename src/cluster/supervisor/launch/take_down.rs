@@ -15,9 +15,8 @@ use crate::state::StateFile;
 use crate::{relay_process, rescue};
 use kvraft_config::{ClusterDirectory, Supervision};
 use kvraft_control::Stopped;
-use kvraft_process::{Process, Signal};
 
-/// Maximum wait for a supervisor to exit after it took the cluster down, or after SIGKILL.
+/// Maximum wait for a supervisor to exit after it took the cluster down.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Time for a supervisor that has closed its sockets to end. That of a temporary cluster first
@@ -68,14 +67,12 @@ pub async fn kill_paused_supervisor(
 ) -> Result<Option<u32>, LaunchError> {
     let end = async {
         let Some(identity) = leak_check::supervisor_of(directory)? else { return Ok(None) };
-        let Some(process) = Process::of_identity(&identity)? else { return Ok(None) };
         // A process under a debugger or tracer is often suspended for a moment, but still responds.
-        if !process.is_paused() || is_responsive(directory).await {
+        if !identity.is_stopped() || is_responsive(directory).await {
             return Ok(None);
         }
-        process.send(Signal::Kill)?;
         // If the process still exists, connecting to it fails with a reason.
-        let _ = timeout(EXIT_TIMEOUT, process.ended()).await;
+        let _ = kvraft_process::stop(std::slice::from_ref(&identity), Duration::ZERO).await;
         Ok(Some(identity.pid))
     };
     end.await.map_err(failed("kill the suspended supervisor"))
