@@ -155,7 +155,7 @@ impl ClusterObservation {
         let node = member.node;
         let (kind, detail) = if member.is_disk_full {
             (ProblemKind::DiskFull, format!("the disk of node {node} is full: it refuses writes"))
-        } else if let Some(Outage { detail: state, .. }) = &member.outage {
+        } else if let Some(Outage { absence, detail: state }) = &member.outage {
             match member.silence {
                 Some(Silence::Unconfirmed) => (
                     ProblemKind::Unreachable,
@@ -165,6 +165,9 @@ impl ClusterObservation {
                     ProblemKind::NodeNotReady,
                     format!("node {node} is {state}, and its peers do not reach it either"),
                 ),
+                None if *absence == Absence::Repairing => {
+                    (ProblemKind::NodeNotReady, state.clone())
+                }
                 None => (ProblemKind::NodeNotReady, format!("node {node} is {state}")),
             }
         } else if member.condition.as_ref().is_some_and(|condition| condition.lacks_memory) {

@@ -33,7 +33,7 @@ pub enum Silence {
 #[derive(Clone, Debug)]
 pub struct Outage {
     pub absence: Absence,
-    /// Words that continue "node 3 is".
+    /// Words that continue "node 3 is", or the member's own sentence about its repair.
     pub detail: String,
 }
 
@@ -87,11 +87,13 @@ impl MemberObservation {
 
 impl Outage {
     fn of(condition: &Condition, reason: &str) -> Outage {
-        let (absence, state) = match condition.is_repairing {
-            true => (Absence::Repairing, "under repair"),
-            false => (Absence::Behind, "not caught up"),
-        };
-        Outage { absence, detail: format!("{state} ({})", reason.trim_end()) }
+        let reason = reason.trim_end();
+        match condition.is_repairing {
+            true => Outage { absence: Absence::Repairing, detail: reason.to_owned() },
+            false => {
+                Outage { absence: Absence::Behind, detail: format!("not caught up ({reason})") }
+            }
+        }
     }
 }
 

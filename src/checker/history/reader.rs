@@ -21,7 +21,7 @@ use kvraft_text::why_not_text;
 pub struct BadLine {
     /// Number of the line, from 1.
     pub line: u64,
-    /// What is wrong with the line.
+    /// Description of the mistake.
     pub why: String,
 }
 

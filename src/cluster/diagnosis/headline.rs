@@ -26,6 +26,8 @@ pub struct Headline {
     /// Size of the quorum and number of the voters, if no quorum is possible.
     #[serde(skip)]
     missing_quorum: Option<(usize, usize)>,
+    #[serde(skip)]
+    has_repair: bool,
 }
 
 /// Problem of a node. The headline lists them in this order.
@@ -130,7 +132,8 @@ impl Headline {
 
     pub(crate) fn quorum_rule(&self) -> Option<String> {
         let (quorum, voters) = self.missing_quorum.filter(|(_, voters)| *voters > 1)?;
-        Some(format!("{quorum} of {voters} voters must run and reach each other"))
+        let exception = if self.has_repair { ", and one under repair does not count" } else { "" };
+        Some(format!("{quorum} of {voters} voters must run and reach each other{exception}"))
     }
 }
 
@@ -193,6 +196,7 @@ impl Situation {
             writes,
             severity: self.health.as_str(),
             vague: vague.copied().collect(),
+            has_repair: groups.contains_key(&Trouble::Repairing),
             missing_quorum: (!is_possible).then(|| (self.roster.model().quorum(voters), voters)),
         }
     }

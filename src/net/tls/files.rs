@@ -20,7 +20,7 @@ const MAX_FILE_BYTES: u64 = 4 << 20;
 pub struct TlsError {
     /// The file.
     pub path: PathBuf,
-    /// What is wrong with it.
+    /// Description of the problem.
     pub why: String,
 }
 
