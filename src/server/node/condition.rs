@@ -100,7 +100,7 @@ impl<C: WireFormat, D: Disk> ConditionMonitor<C, D> {
         self.service.complete(Condition {
             not_ready: (self.readiness)().err(),
             is_repairing: replica.repair.is_some(),
-            log_end: Some((replica.consensus.last_term, replica.consensus.last_index)),
+            log_end: Some(replica.recoverable_end),
             alarms: self.alarms(),
             stalled: self.stalled(status),
             state: self.view.replica.borrow().with_state(summary).flatten(),
