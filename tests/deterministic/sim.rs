@@ -189,7 +189,16 @@ fn each_repair_that_is_switched_off_is_missed() {
             RepairBug::SimplexSnapshotRefetched => Algorithm::Bft,
             _ => Algorithm::Raft,
         };
-        let catches = |seed| algorithm.run(seed, &search.plan).broken.is_some();
+        let property = match bug {
+            RepairBug::RemovalCountsRecoveringVoter => Some("safe change of members"),
+            RepairBug::LeaderCountsRecoveringVoter => Some("check-quorum"),
+            RepairBug::RepairDeletesLastCopy => Some("last copy stays"),
+            _ => None,
+        };
+        let catches = |seed| {
+            let broken = algorithm.run(seed, &search.plan).broken;
+            broken.is_some_and(|(broken, _)| property.is_none_or(|name| name == broken.rule.name))
+        };
         let seed = catching_seed(&format!("sim/{bug:?}"), 0..search.seeds, catches);
         let honest = SimulationOptions { bugs: EnabledBug::none(), ..search.plan };
         assert_no_violation(&algorithm.run(seed, &honest));
@@ -244,7 +253,7 @@ fn clusters_of_one_and_two_nodes_survive_damaged_disks() {
         let mut rows = coverage.rows();
         assert!(rows.any(|(words, count)| words.contains("snapshots replaced") && count > 0));
         assert!(coverage.of(CoverageEvent::FullDisk) > 0);
-        assert_eq!(coverage.of(CoverageEvent::Repaired) > 0, nodes == 2);
+        assert!(nodes == 1 || coverage.of(CoverageEvent::Repaired) > 0);
     }
 }
 

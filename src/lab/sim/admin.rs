@@ -1,18 +1,30 @@
 //! Simulated operators, who change the membership, transfer leadership and take snapshots while
 //! faults occur. This module also manages the nodes that join and leave.
+//!
+//! An operator asks for any change at any time. Only the leader's guard protects the quorum.
 
 use std::time::Duration;
 
 use super::SimulatedCore;
 use super::coverage::CoverageEvent;
-use super::properties::PropertyResult;
 use super::properties::soundness::unsound;
+use super::properties::{PropertyResult, Rule};
 use super::schedule::{CrashLoss, OperatorRequest, Target};
 use super::simulation::{ScheduledEvent, Simulation};
 use kvraft_consensus::{Configuration, MembershipChange, Payload};
 use kvraft_protocol::{AdminRequest, AdminResult};
 use kvraft_replica::{Event, Observation};
 use kvraft_types::{LogIndex, NodeId, RequestId};
+
+static SAFE_CHANGE: Rule = Rule {
+    name: "safe change of members",
+    section: "src/consensus/roster.rs",
+    says: "a leader begins no change of the voters that stops a working cluster",
+};
+
+/// Time within which a leader notices that a member does not count, even on a slow clock. A fault
+/// within that time is as unforeseeable as one after the change.
+const NOTICE_TIME: Duration = Duration::from_secs(3);
 
 /// Timeout of an operator's request.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -62,15 +74,7 @@ impl<C: SimulatedCore> Simulation<C> {
             current.learners.iter().nth((nth % count) as usize).copied()
         };
         let promote = |nth| learner(nth).map(|node| MembershipChange::Promote { node });
-        // A quorum of the remaining voters must have an intact disk. A crashed node comes back, but
-        // a damaged one may not.
-        let voter = |target: Target| {
-            let id = self.nodes[self.find(target)].id;
-            let rest = current.voters.iter().filter(|other| **other != id);
-            let sound = rest.clone().filter(|id| self.has_intact_disk(**id)).count();
-            let enough = C::FAULT_MODEL.is_quorum(sound, rest.count());
-            (current.voters.contains(&id) && enough).then_some(id)
-        };
+        let voter = |target| current.voters.get(&self.nodes[self.find(target)].id).copied();
         Ok(match request {
             OperatorRequest::AddLearner => {
                 let joining = self.next_spare(&current)?;
@@ -98,8 +102,30 @@ impl<C: SimulatedCore> Simulation<C> {
         })
     }
 
-    pub(crate) fn has_intact_disk(&self, id: NodeId) -> bool {
-        self.nodes.iter().any(|node| node.id == id && !node.damaged)
+    /// Checks that the voters which count can commit a change that a leader begins.
+    pub(crate) fn check_change(&mut self, leader: usize, seen: &Observation<C>) -> PropertyResult {
+        let node = &self.nodes[leader];
+        let (Observation::Asked(persist), true) = (seen, node.leads) else { return Ok(()) };
+        for entry in &persist.entries {
+            let Payload::Configuration(joint) = &entry.payload else { continue };
+            if joint.outgoing.is_empty() {
+                continue;
+            }
+            self.coverage.count(CoverageEvent::JointChange);
+            let absent = self.ids_where(|other| self.now.since(other.counted_at) > NOTICE_TIME);
+            let before = Configuration { voters: joint.outgoing.clone(), ..Default::default() };
+            let works = |configuration| Self::roster(configuration, &absent).has_quorum();
+            if works(&before) && !works(joint) {
+                return SAFE_CHANGE.violated(format!(
+                    "node {} begins a change in entry {} that the voters which count cannot \
+                     commit\n{}",
+                    node.id,
+                    entry.index,
+                    self.describe()
+                ));
+            }
+        }
+        Ok(())
     }
 
     /// Returns a running node that is not a member and never was. Creates its empty log if needed.
@@ -160,15 +186,6 @@ impl<C: SimulatedCore> Simulation<C> {
                 self.coverage
                     .add(CoverageEvent::Truncation, u64::from(persist.truncate_from.is_some()));
                 self.coverage.add(CoverageEvent::LogDiscarded, u64::from(persist.discard_log));
-                let leads = self.nodes[node_index].leads;
-                for entry in &persist.entries {
-                    if let Payload::Configuration(configuration) = &entry.payload
-                        && leads
-                        && !configuration.outgoing.is_empty()
-                    {
-                        self.coverage.count(CoverageEvent::JointChange);
-                    }
-                }
                 false
             }
             Observation::ReadLog { .. } => {

@@ -13,7 +13,7 @@
 use std::time::Duration;
 
 use super::swarm::{Bias, FaultCategory, SimulationOptions};
-use kvraft_known_bugs::{AccessBug, EnabledBug, PeerBug, RepairBug, StoreBug};
+use kvraft_known_bugs::{AccessBug, EnabledBug, KnownBug, PeerBug, RepairBug, StoreBug};
 
 /// Sizes of the clusters that can continue without one of their nodes. Most bugs need one.
 pub const WITH_MINORITY: (u64, u64) = (3, 7);
@@ -36,9 +36,14 @@ pub struct BugSearch {
     pub bias: &'static str,
 }
 
+/// Returns the options with which a search for `bug` begins.
+pub(crate) fn plan_for(bug: impl Into<KnownBug>, bias: Bias) -> SimulationOptions {
+    let (bugs, duration) = (EnabledBug::with(bug), Duration::from_secs(10));
+    SimulationOptions { nodes: WITH_MINORITY, duration, bugs, bias, ..SimulationOptions::default() }
+}
+
 /// Returns the search plan for a bug of access control. It needs [seeds with users](super::users).
 pub fn search_for_access(bug: AccessBug) -> BugSearch {
-    let (bugs, duration) = (EnabledBug::with(bug), Duration::from_secs(10));
     let (bias, description) = match bug {
         AccessBug::RightsLostInRestore => (
             Bias { snapshots: true, kinds: SNAPSHOTS, ..Bias::default() },
@@ -46,9 +51,7 @@ pub fn search_for_access(bug: AccessBug) -> BugSearch {
         ),
         _ => (Bias::default(), ""),
     };
-    let nodes = WITH_MINORITY;
-    let plan = SimulationOptions { nodes, duration, bugs, bias, ..SimulationOptions::default() };
-    BugSearch { plan, seeds: 100, bias: description }
+    BugSearch { plan: plan_for(bug, bias), seeds: 100, bias: description }
 }
 
 /// Returns the search plan for a bug in what nodes know of their peers.
@@ -68,26 +71,17 @@ pub fn search_for_peer(bug: PeerBug) -> BugSearch {
             "members and leaders change while nodes are cut off",
         ),
     };
-    let (bugs, duration) = (EnabledBug::with(bug), Duration::from_secs(10));
-    let nodes = WITH_MINORITY;
-    let plan = SimulationOptions { nodes, duration, bugs, bias, ..SimulationOptions::default() };
-    BugSearch { plan, seeds, bias: description }
+    BugSearch { plan: plan_for(bug, bias), seeds, bias: description }
 }
 
 /// Returns the search plan for a bug of watches or leases. None of them needs a bias.
 pub fn search_for_store(bug: StoreBug) -> BugSearch {
-    let plan = SimulationOptions {
-        nodes: WITH_MINORITY,
-        duration: Duration::from_secs(10),
-        bugs: EnabledBug::with(bug),
-        ..SimulationOptions::default()
-    };
-    BugSearch { plan, seeds: 1_000, bias: "" }
+    BugSearch { plan: plan_for(bug, Bias::default()), seeds: 1_000, bias: "" }
 }
 
 /// Returns the search plan for a bug of repair.
 pub fn search_for_repair(bug: RepairBug) -> BugSearch {
-    use FaultCategory::{Crash, FullDisk, Partition, PowerCut, Rot};
+    use FaultCategory::{Crash, FullDisk, Membership, Partition, PowerCut, Rot, Upgrade};
     let only = |kinds, rate| Bias { kinds, rate: Some(rate), ..Bias::default() };
     let damaged_snapshots = Bias { snapshots: true, ..only(&[Rot, Crash], 0.2) };
     let (nodes, bias, description) = match bug {
@@ -127,10 +121,21 @@ pub fn search_for_repair(bug: RepairBug) -> BugSearch {
             only(&[Rot], 0.0),
             "three nodes, of which one loses the end of its log and then meets one that lags",
         ),
+        RepairBug::RemovalCountsRecoveringVoter => (
+            5,
+            Bias { several_damaged: true, ..only(&[Membership], 0.0) },
+            "five nodes, of which several are damaged before an operator removes one",
+        ),
+        RepairBug::LeaderCountsRecoveringVoter => {
+            (5, only(&[Upgrade], 0.1), "five nodes, most of which have fixed timeouts")
+        }
+        RepairBug::RepairDeletesLastCopy => (
+            3,
+            Bias { several_damaged: true, ..only(&[Crash], 0.0) },
+            "three nodes, of which one lags and the others are damaged",
+        ),
         _ => (3, damaged_snapshots, "three nodes, whose snapshots are damaged"),
     };
-    let (bugs, duration) = (EnabledBug::with(bug), Duration::from_secs(10));
-    let nodes = (nodes, nodes);
-    let plan = SimulationOptions { nodes, duration, bugs, bias, ..SimulationOptions::default() };
+    let plan = SimulationOptions { nodes: (nodes, nodes), ..plan_for(bug, bias) };
     BugSearch { plan, seeds: 2_000, bias: description }
 }

@@ -101,6 +101,9 @@ kinds! {
     WatchProgress "progress notifications",
     WatchCompacted "watches canceled by a compaction",
     EndLost "logs that have lost their end",
+    MembersLost "lost ends with a change of the members",
+    SeveralDamaged "nodes damaged while another one is",
+    MajorityDamaged "runs with damage beyond a minority",
     CallRefused "greedy calls refused for lack of room",
     WatchOverflowed "queues of watches that overflow",
 }

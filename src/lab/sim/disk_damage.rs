@@ -1,13 +1,8 @@
 //! Damage to durable data, and the checks of its repair.
 //!
-//! # The problem
-//! Damage can destroy the last copy of some data. The cluster then stops for good, and is right to.
-//! Such a run cannot tell whether the repairs work.
-//!
-//! # The rule
-//! Only one node is damaged at a time, and only so that the cluster can recover. Where that depends
-//! on later events, an operator restores the snapshot's file if the node rightly refuses to start.
-//! The simulator judges all of this from the disks, not from what the nodes report.
+//! The [limit of the damage](super::damage_limit) decides whether a fault takes effect. A node that
+//! is right to refuse its start gets its snapshot back from an operator. The simulator judges all
+//! of this from the disks, not from what the nodes report.
 
 use std::time::Duration;
 
@@ -15,18 +10,19 @@ use super::SimulatedCore;
 use super::coverage::CoverageEvent;
 use super::node::{DamagedSnapshot, Node};
 use super::properties::soundness::unsound;
-use super::properties::{PropertyResult, Rule};
-use super::schedule::CrashLoss;
+use super::properties::{PropertyResult, Rule, progress};
+use super::schedule::{CrashLoss, OperatorRequest, Target};
 use super::simulation::Simulation;
 use super::snapshot_fault::SnapshotFault;
 use kvraft_chaos::catalog::Damage;
+use kvraft_consensus::Configuration;
 use kvraft_known_bugs::Bug;
 use kvraft_replica::{Replacement, SnapshotNotice};
 use kvraft_storage::LogError;
 use kvraft_storage::inspect::Inspection;
 use kvraft_storage::memory_disk::replace_file;
 use kvraft_storage::snapshot_format::parse_snapshot_name;
-use kvraft_types::{LogIndex, NodeId};
+use kvraft_types::LogIndex;
 
 static SNAPSHOT_REPAIR: Rule = Rule {
     name: "snapshot repair",
@@ -45,12 +41,27 @@ const MAX_REJECTIONS: u32 = 12;
 const MAX_REFETCHES: usize = 6;
 const REFETCH_PERIOD: Duration = Duration::from_millis(1_500);
 
-/// Interval and number of the inspections within which a healed cluster must have replaced its
-/// damaged snapshots.
+/// Interval and number of the inspections within which a healed cluster must have repaired its
+/// members.
 const INSPECTION_INTERVAL: Duration = Duration::from_millis(500);
 const MAX_INSPECTIONS: u32 = 120;
 
+/// Damage to one disk. Positions run from 0 to 1.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum DiskDamage {
+    FlipBit(f64),
+    /// Damages a segment from a position on.
+    LoseEnd(Damage, f64),
+    Snapshot(SnapshotFault),
+    Wipe,
+}
+
 impl<C: SimulatedCore> Node<C> {
+    /// Returns true if the log or a snapshot is damaged.
+    pub(crate) fn has_damage(&self) -> bool {
+        self.damaged || self.has_snapshot_damage()
+    }
+
     /// Returns true if the disk still shows the damage to a snapshot, or its consequences.
     pub(crate) fn has_snapshot_damage(&self) -> bool {
         let Some(damaged) = &self.damaged_snapshot else { return false };
@@ -103,66 +114,69 @@ impl<C: SimulatedCore> Node<C> {
 
 /// Faults.
 impl<C: SimulatedCore> Simulation<C> {
-    /// Crashes a node and corrupts or empties its disk. If its peers cannot repair it, the cluster
-    /// loses it permanently, so only one node may be damaged at a time. A cluster that needs all of
-    /// its nodes gets only damage that it can repair.
-    pub fn damage(&mut self, node_index: usize, corrupt_at: Option<f64>) {
-        let bug = self.schedule.setting.bugs.is(Bug::WipedNodeReturns);
-        let is_intact = |node: &Node<C>| !node.damaged && !node.has_snapshot_damage();
-        if !(bug || self.nodes.iter().all(is_intact)) || !self.nodes[node_index].born {
-            return;
+    /// Damages a node, unless that would exceed the limit of the run. Damage to a log crashes it.
+    pub(crate) fn damage(&mut self, node_index: usize, damage: DiskDamage) -> PropertyResult {
+        let node = &self.nodes[node_index];
+        let is_snapshot = matches!(damage, DiskDamage::Snapshot(_));
+        // Further damage to a log could hide the first, which a node need not notice.
+        let is_damaged = node.has_snapshot_damage() || node.damaged && !is_snapshot;
+        if !node.born || node.retired || is_damaged {
+            return Ok(());
         }
-        let is_needed = !self.can_spare(self.nodes[node_index].id);
-        if is_needed && (corrupt_at.is_none() || self.schedule.spares > 0) {
-            return;
+        let damaged = self.ids_where(|other| other.id == node.id || other.has_damage());
+        let is_first = damaged.len() == 1 && self.schedule.spares == 0;
+        let exceeds_minority = !is_first && !self.can_spare(&(&damaged | &self.properties.liars));
+        // A fixed group that needs all of its nodes first gets damage that it can repair.
+        let is_needed = is_first && !self.can_spare(&damaged);
+        let is_final = match damage {
+            DiskDamage::LoseEnd(..) => !C::FAULT_MODEL.repairs_lost_end(self.nodes.len()),
+            other => matches!(other, DiskDamage::Wipe),
+        };
+        if is_needed && is_final || exceeds_minority && !self.may_exceed_minority() {
+            return Ok(());
         }
-        self.crash(node_index, CrashLoss::Nothing);
-        let has_peers = self.nodes.len() > 1;
-        let node = &mut self.nodes[node_index];
-        match corrupt_at {
-            Some(share) if is_needed => node.damaged = node.flip_repairable_bit(share, has_peers),
-            Some(share) => node.damaged = node.flip_bit(share),
-            None => {
-                node.wipe();
-                node.disk.set_ignore_syncs(self.schedule.setting.lying_disks);
-                node.damaged = true;
-                self.coverage.count(CoverageEvent::Wiped);
-                if bug && self.nodes[node_index].create_log(None).is_ok() {
-                    self.nodes[node_index].damaged = false;
-                    self.properties.wiped(self.nodes[node_index].id);
-                }
-            }
-        }
-    }
-
-    /// Damages a snapshot of a node. The node's log may be damaged already, but no other node.
-    /// Nothing happens if members change, because the peers that the node knows may all leave.
-    pub(crate) fn damage_snapshot(&mut self, node_index: usize, fault: SnapshotFault) {
-        if fault.crashes {
+        self.check_last_copies()?;
+        if !is_snapshot {
             self.crash(node_index, CrashLoss::Nothing);
         }
-        let id = self.nodes[node_index].id;
-        let is_damaged = |it: &Node<C>| it.damaged && it.id != id || it.has_snapshot_damage();
-        if self.schedule.spares == 0
-            && !self.nodes.iter().any(is_damaged)
-            && self.nodes[node_index].damage_snapshot(fault)
-        {
-            self.coverage.count(CoverageEvent::SnapshotDamaged);
+        if self.damage_disk(node_index, damage, is_needed) {
+            self.coverage.add(CoverageEvent::SeveralDamaged, (damaged.len() > 1).into());
+            if exceeds_minority || self.destroyed.is_some() {
+                self.note_destroyed_entries();
+            }
         }
+        Ok(())
     }
 
-    /// Returns true if the cluster keeps a quorum without `id`, in every configuration that a
-    /// node knows.
-    pub(crate) fn can_spare(&self, id: NodeId) -> bool {
-        let cores = self.nodes.iter().filter_map(Node::core);
-        let known = cores.map(|core| core.status().configuration);
-        let is_left = |other: &&NodeId| **other != id && self.has_intact_disk(**other);
-        known.chain([self.members.1.clone()]).all(|configuration| {
-            [&configuration.voters, &configuration.outgoing].iter().all(|voters| {
-                let left = voters.iter().filter(is_left).count();
-                voters.is_empty() || C::FAULT_MODEL.is_quorum(left, voters.len())
-            })
-        })
+    /// Returns false if the disk has nothing that the damage could hit.
+    fn damage_disk(&mut self, node_index: usize, damage: DiskDamage, is_needed: bool) -> bool {
+        let has_peers = self.nodes.len() > 1;
+        let setting = &self.schedule.setting;
+        let node = &mut self.nodes[node_index];
+        node.damaged = match damage {
+            DiskDamage::Snapshot(fault) => {
+                let is_hit = node.damage_snapshot(fault);
+                self.coverage.add(CoverageEvent::SnapshotDamaged, is_hit.into());
+                return is_hit;
+            }
+            DiskDamage::FlipBit(at) if is_needed => node.flip_repairable_bit(at, has_peers),
+            DiskDamage::FlipBit(at) => node.flip_bit(at),
+            DiskDamage::LoseEnd(damage, at) => {
+                node.has_lost_end = node.lose_end(damage, at);
+                node.has_lost_end
+            }
+            DiskDamage::Wipe => {
+                node.wipe();
+                node.disk.set_ignore_syncs(setting.lying_disks);
+                self.coverage.count(CoverageEvent::Wiped);
+                if setting.bugs.is(Bug::WipedNodeReturns) && node.create_log(None).is_ok() {
+                    self.properties.wiped(node.id);
+                    return true;
+                }
+                true
+            }
+        };
+        node.damaged
     }
 
     /// Restores a node's damaged snapshot, as an operator would, if the node is right to refuse its
@@ -175,8 +189,13 @@ impl<C: SimulatedCore> Simulation<C> {
         let (files, Some(found)) = (node.disk.files(), node.inspect()) else { return false };
         let is_right = match error {
             LogError::DamagedSnapshot { .. } | LogError::MissingSnapshot { .. } => {
-                let has_whole_log = found.recovered.is_ok_and(|(_, first)| first == LogIndex(1));
-                self.nodes.len() == 1 && !has_whole_log
+                found.recovered.map_or(self.nodes.len() == 1, |(log, first)| {
+                    let mut known = log.configurations.iter().map(|(_, members)| members);
+                    let is_alone = |members: &Configuration| members.members().len() == 1;
+                    is_alone(&log.snapshot.configuration)
+                        && known.all(is_alone)
+                        && first > LogIndex(1)
+                })
             }
             // A newer snapshot beside a missing one looks as if the log had lost its last writes.
             LogError::Corrupt { what, .. } => {
@@ -275,22 +294,35 @@ impl<C: SimulatedCore> Simulation<C> {
         ))
     }
 
-    /// Checks that the nodes of a healed cluster replace their damaged snapshots by themselves.
-    pub(crate) fn await_intact_snapshots(&mut self) -> PropertyResult {
-        let find = |nodes: &[Node<C>]| {
-            nodes.iter().find(|node| !node.retired && node.has_snapshot_damage()).map(|it| it.id)
-        };
+    /// Checks that the members of a healed cluster repair their logs and snapshots.
+    pub(crate) fn await_repairs(&mut self) -> PropertyResult {
         for _ in 0..MAX_INSPECTIONS {
-            if find(&self.nodes).is_none() {
+            if self.unrepaired_member().is_none() {
                 break;
+            }
+            // A recovery needs the answer of every voter, so an operator removes the dead ones.
+            let dead = &self.ids_where(|node| node.retired) & &self.members.1.voters;
+            if let Some(id) = dead.first() {
+                self.send_admin_request(OperatorRequest::Remove { target: Target::Node(*id) })?;
             }
             self.run(self.now + INSPECTION_INTERVAL, |_| false)?;
         }
-        let Some(id) = find(&self.nodes) else { return Ok(()) };
-        SNAPSHOT_REPAIR.violated(format!(
-            "the snapshot of node {id} is still damaged after {:?} without faults\n{}",
+        let Some(node) = self.unrepaired_member() else { return Ok(()) };
+        let rule = if node.repairing || node.damaged { &progress::RULE } else { &SNAPSHOT_REPAIR };
+        rule.violated(format!(
+            "node {} is still damaged after {:?} without faults\n{}",
+            node.id,
             INSPECTION_INTERVAL * MAX_INSPECTIONS,
             self.describe()
         ))
+    }
+
+    fn unrepaired_member(&self) -> Option<&Node<C>> {
+        let members = self.members.1.members();
+        self.nodes.iter().filter(|node| !node.retired && members.contains(&node.id)).find(|node| {
+            // A liar that delays its own requests may need longer to catch up.
+            let recovers = node.has_lost_end && !self.properties.liars.contains(&node.id);
+            node.repairing || recovers || node.has_snapshot_damage()
+        })
     }
 }

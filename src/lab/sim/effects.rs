@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::SimulatedCore;
+use crate::disk_damage::DiskDamage;
 use crate::properties::PropertyResult;
 use crate::schedule::{CrashLoss, SimFault};
 use crate::simulation::Simulation;
@@ -23,13 +24,8 @@ pub(crate) enum Effect {
     ClockRate(f64),
     ClockJump(Duration),
     Crash(CrashLoss),
-    /// Flips a bit of the log, at a position from 0 to 1.
-    CorruptLog(f64),
-    /// Damages a segment from a position on.
-    LoseEnd(Damage, f64),
-    DamageSnapshot(SnapshotFault),
+    Damage(DiskDamage),
     DamageMarker(Damage, f64),
-    Wipe,
     FailOneSync,
     Upgrade,
     Campaign,
@@ -37,7 +33,7 @@ pub(crate) enum Effect {
 
 impl Effect {
     pub fn of_random_fault(fault: &SimFault) -> Vec<Effect> {
-        use Effect::*;
+        use {DiskDamage::*, Effect::*};
         match *fault {
             SimFault::Crash { loss, .. } | SimFault::PowerCut { loss } => {
                 vec![HoldDown, Crash(loss)]
@@ -47,13 +43,15 @@ impl Effect {
             SimFault::Jump { by, .. } => vec![ClockJump(by)],
             SimFault::Campaign { .. } => vec![Campaign],
             SimFault::Upgrade { .. } => vec![HoldDown, Crash(CrashLoss::Nothing), Upgrade],
-            SimFault::CorruptLog { position, .. } => vec![HoldDown, CorruptLog(position)],
-            SimFault::LoseEnd { damage, position, .. } => vec![HoldDown, LoseEnd(damage, position)],
-            SimFault::DamageSnapshot { fault, .. } if fault.crashes => {
-                vec![HoldDown, DamageSnapshot(fault)]
+            SimFault::CorruptLog { position, .. } => vec![HoldDown, Damage(FlipBit(position))],
+            SimFault::LoseEnd { damage, position, .. } => {
+                vec![HoldDown, Damage(LoseEnd(damage, position))]
             }
-            SimFault::DamageSnapshot { fault, .. } => vec![DamageSnapshot(fault)],
-            SimFault::Wipe { .. } => vec![HoldDown, Wipe],
+            SimFault::DamageSnapshot { fault, .. } if fault.crashes => {
+                vec![HoldDown, Crash(CrashLoss::Nothing), Damage(Snapshot(fault))]
+            }
+            SimFault::DamageSnapshot { fault, .. } => vec![Damage(Snapshot(fault))],
+            SimFault::Wipe { .. } => vec![HoldDown, Damage(Wipe)],
             _ => Vec::new(),
         }
     }
@@ -68,10 +66,13 @@ impl Effect {
             effects.pauses.then_some(Effect::Pause),
             effects.keeps_down().then_some(Effect::HoldDown),
             effects.corruption.as_ref().map(|&Corruption { file, damage, .. }| match file {
-                LogFile::Segment if damage == Damage::Flip => Effect::CorruptLog(position),
-                LogFile::Segment => Effect::LoseEnd(damage, position),
+                LogFile::Segment if damage == Damage::Flip => {
+                    Effect::Damage(DiskDamage::FlipBit(position))
+                }
+                LogFile::Segment => Effect::Damage(DiskDamage::LoseEnd(damage, position)),
                 LogFile::Snapshot => {
-                    Effect::DamageSnapshot(SnapshotFault { damage, crashes: true, position })
+                    let fault = SnapshotFault { damage, crashes: true, position };
+                    Effect::Damage(DiskDamage::Snapshot(fault))
                 }
                 LogFile::Marker => Effect::DamageMarker(damage, position),
             }),
@@ -98,13 +99,10 @@ impl<C: SimulatedCore> Simulation<C> {
                     self.clock_changed(index);
                 }
                 Effect::Crash(loss) => self.crash(index, loss),
-                Effect::CorruptLog(position) => self.damage(index, Some(position)),
-                Effect::DamageSnapshot(fault) => self.damage_snapshot(index, fault),
-                Effect::LoseEnd(damage, position) => self.lose_end(index, damage, position),
+                Effect::Damage(damage) => self.damage(index, damage)?,
                 Effect::DamageMarker(damage, position) => {
                     node.damage_file(END_FILE, damage, position)
                 }
-                Effect::Wipe => self.damage(index, None),
                 Effect::FailOneSync => node.disk.fail_one_sync_after(0),
                 Effect::Upgrade => node.supports = LATEST_VERSION,
                 Effect::Campaign if node.paused > 0 => {}

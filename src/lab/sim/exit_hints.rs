@@ -82,7 +82,7 @@ impl<C: SimulatedCore> Simulation<C> {
 
     /// Tells a node that the leader of `term` seems to have exited.
     pub(crate) fn pass_hint(&mut self, index: usize, term: Term) -> PropertyResult {
-        let node = &mut self.nodes[index];
+        let node = &self.nodes[index];
         if !node.is_up() {
             return Ok(());
         }
@@ -90,11 +90,6 @@ impl<C: SimulatedCore> Simulation<C> {
         let still = if node.paused > 0 { " (paused)" } else { "" };
         let text = || format!("{id}{still} gets a hint: the leader of term {term} has exited");
         self.story.record(self.now, text);
-        let event = Event::LeaderExited { term };
-        if node.paused > 0 {
-            node.keep(event);
-            return Ok(());
-        }
-        self.turn(index, event)
+        self.offer(index, Event::LeaderExited { term })
     }
 }

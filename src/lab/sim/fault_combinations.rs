@@ -25,12 +25,11 @@ pub fn combine(random: &mut Random, schedule: &mut Schedule) {
     if hurries {
         retry_large_entries(random, schedule);
     }
-    // As for random corruption, no other node may be missing permanently.
-    if schedule.spares == 0 && random.chance(0.3) {
+    if random.chance(0.3) {
         let at = random.duration(schedule.duration / 4..schedule.duration * 3 / 4);
         let position = random.below(1000) as f64 / 1000.0;
         let what = SimFault::CorruptLog { target: Target::Leader, position };
-        schedule.faults.push(Fault::new(FaultTrigger::At(at), ms(300), what));
+        schedule.add(at, ms(300), what);
     }
     if random.chance(0.8) {
         interrupt_repairs(random, schedule);
@@ -42,7 +41,7 @@ pub fn combine(random: &mut Random, schedule: &mut Schedule) {
     if random.chance(0.25) {
         corrupt_recent_writes(random, schedule);
     }
-    if schedule.spares == 0 && random.chance(0.4) {
+    if random.chance(0.4) {
         damage_snapshots(random, schedule);
     }
 }
@@ -59,29 +58,84 @@ pub(crate) fn lose_ends(random: &mut Random, schedule: &mut Schedule) {
         let mut group =
             Vec::from_iter((0..=nodes / 2).map(|nth| NodeId(1 + (first + nth) % nodes)));
         let target = Target::Node(NodeId(1 + first));
-        let damage = [Damage::Shorten, Damage::Zero, Damage::Delete][random.below(3) as usize];
-        let position = random.below(1000) as f64 / 1000.0;
+        let what = lost_end(random, target);
         let lag = random.duration(ms(50)..ms(1_000));
         let lost = lag + random.duration(ms(0)..schedule.duration * 3 / 4);
         let down = random.duration(ms(1)..ms(300));
-        let mut add = |at, lasts, what| {
-            schedule.faults.push(Fault::new(FaultTrigger::At(at), lasts, what));
-        };
-        add(lost, down, SimFault::LoseEnd { target, damage, position });
+        schedule.add(lost, down, what);
         let apart = random.duration(ms(0)..ms(1_500));
-        add(lost, apart, SimFault::Split { group: group.clone() });
+        schedule.add(lost, apart, SimFault::Split { group: group.clone() });
         group.remove(0);
-        add(lost - lag, lag, SimFault::Split { group });
+        schedule.add(lost - lag, lag, SimFault::Split { group });
         // The recovery must survive a restart, and a second election.
         if random.chance(0.5) {
             let at = lost + apart.max(down) + random.duration(ms(0)..ms(100));
             let target = if random.chance(0.5) { target } else { Target::Leader };
-            add(
+            schedule.add(
                 at,
                 random.duration(ms(1)..ms(100)),
                 SimFault::Crash { target, loss: loss(random) },
             );
         }
+    }
+}
+
+fn lost_end(random: &mut Random, target: Target) -> SimFault {
+    let damage = [Damage::Shorten, Damage::Zero, Damage::Delete][random.below(3) as usize];
+    SimFault::LoseEnd { target, damage, position: random.below(1000) as f64 / 1000.0 }
+}
+
+/// Adds damage to several nodes. A repair takes milliseconds, so chance rarely overlaps two.
+///
+/// 1. One node misses some writes, or stays down. The members may change meanwhile.
+/// 2. The others are damaged in turn. Until then, some of them do not reach the node that lags.
+/// 3. An operator removes voters, whatever their state.
+pub(crate) fn damage_several(random: &mut Random, schedule: &mut Schedule) {
+    let nodes = schedule.nodes;
+    // In a smaller cluster, two nodes are no minority.
+    schedule.setting.damages_majority = nodes < 5 || random.chance(0.3);
+    // Only a log of several segments has intact entries behind a lost one.
+    if random.chance(0.7) {
+        use_large_values(&mut schedule.setting);
+    }
+    let first = random.below(nodes);
+    let node = |nth: u64| Target::Node(NodeId(1 + (first + nth) % nodes));
+    let laggard = node(nodes - 1);
+    let begin = random.duration(schedule.duration / 5..schedule.duration / 2);
+    let lag = random.duration(ms(0)..begin / 2);
+    let away = if random.chance(0.4) { schedule.duration } else { lag };
+    schedule.add(begin - lag, away, SimFault::Crash { target: laggard, loss: loss(random) });
+    let longest = ms([10, 500, 2_000][random.below(3) as usize]);
+    let mut at = begin;
+    for target in (0..2 + random.below(nodes / 2 + 1)).map(node) {
+        let what = match random.below(8) {
+            0 => SimFault::Wipe { target },
+            1 => SimFault::DamageSnapshot { target, fault: SnapshotFault::draw(random) },
+            2 | 3 => SimFault::CorruptLog { target, position: random.below(1000) as f64 / 1000.0 },
+            _ => lost_end(random, target),
+        };
+        schedule.add(at, random.duration(ms(1)..longest), what);
+        if random.chance(0.5) {
+            schedule.add(
+                begin,
+                at - begin,
+                SimFault::Cut { from: target, to: laggard, both: true },
+            );
+        }
+        at += random.duration(ms(0)..longest * 2);
+    }
+    if schedule.spares == 0 {
+        return;
+    }
+    if random.chance(0.5) {
+        let promoted = begin - random.duration(ms(0)..begin / 4);
+        schedule.add(begin / 2, ms(0), SimFault::Operator(OperatorRequest::AddLearner));
+        schedule.add(promoted, ms(0), SimFault::Operator(OperatorRequest::Promote { nth: 0 }));
+    }
+    for _ in 0..1 + random.below(3) {
+        let request = OperatorRequest::Remove { target: node(random.below(nodes)) };
+        let at = random.duration(schedule.duration * 3 / 4..schedule.duration);
+        schedule.add(at, ms(0), SimFault::Operator(request));
     }
 }
 
@@ -129,8 +183,8 @@ pub(crate) fn cut_power_after_snapshots(random: &mut Random, schedule: &mut Sche
     schedule.setting.keep_entries = 0;
     schedule.setting.snapshot_log_bytes = 10_000;
     for _ in 0..1 + random.below(4) {
-        let at = FaultTrigger::At(random.duration(schedule.duration / 4..schedule.duration));
-        schedule.faults.push(Fault::new(at, ms(50), SimFault::PowerCut { loss: loss(random) }));
+        let at = random.duration(schedule.duration / 4..schedule.duration);
+        schedule.add(at, ms(50), SimFault::PowerCut { loss: loss(random) });
     }
 }
 
@@ -150,12 +204,9 @@ pub(crate) fn damage_snapshots(random: &mut Random, schedule: &mut Schedule) {
         let target = if random.chance(0.5) { node } else { Target::Leader };
         let taken = random.duration(schedule.duration / 4..schedule.duration * 3 / 4);
         let damaged = taken + random.duration(ms(10)..ms(500));
-        let mut add = |at, lasts, what| {
-            schedule.faults.push(Fault::new(FaultTrigger::At(at), lasts, what));
-        };
-        add(taken, ms(0), SimFault::Operator(OperatorRequest::Snapshot { target }));
+        schedule.add(taken, ms(0), SimFault::Operator(OperatorRequest::Snapshot { target }));
         let lasts = random.duration(ms(1)..ms(300));
-        add(
+        schedule.add(
             damaged,
             lasts,
             SimFault::DamageSnapshot { target, fault: SnapshotFault::draw(random) },
@@ -163,7 +214,7 @@ pub(crate) fn damage_snapshots(random: &mut Random, schedule: &mut Schedule) {
         if random.chance(0.3) {
             let left = random.duration(ms(0)..taken);
             let target = Target::Follower(random.below(schedule.nodes));
-            add(left, damaged - left, SimFault::Isolate { target });
+            schedule.add(left, damaged - left, SimFault::Isolate { target });
         }
         let mut begins = damaged + random.duration(ms(0)..lasts * 2);
         for _ in 0..random.below(3) {
@@ -173,7 +224,7 @@ pub(crate) fn damage_snapshots(random: &mut Random, schedule: &mut Schedule) {
                 false => SimFault::Crash { target, loss },
             };
             let lasts = random.duration(ms(1)..ms(100));
-            add(begins, lasts, what);
+            schedule.add(begins, lasts, what);
             begins += lasts + random.duration(ms(0)..ms(50));
         }
     }

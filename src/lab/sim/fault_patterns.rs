@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use super::fault_combinations::ms;
 use super::schedule::{CrashLoss, Fault, FaultTrigger, RunSettings, SimFault, Target};
 use kvraft_chaos::link::Policy;
 use kvraft_types::{NodeId, Random};
@@ -14,10 +15,6 @@ pub enum FaultPattern {
     Rivals,
     /// A leader with slow links can suddenly send nothing, and another leader is elected at once.
     FarLeader,
-}
-
-const fn ms(millis: u64) -> Duration {
-    Duration::from_millis(millis)
 }
 
 impl FaultPattern {

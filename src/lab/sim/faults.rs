@@ -124,7 +124,6 @@ impl<C: SimulatedCore> Simulation<C> {
 
     fn count_fault(&mut self, what: &SimFault) {
         let kind = match what {
-            SimFault::Crash { .. } => return,
             SimFault::PowerCut { .. } => CoverageEvent::PowerCut,
             SimFault::Pause { .. } => CoverageEvent::Pause,
             SimFault::Split { .. } | SimFault::Isolate { .. } | SimFault::Ring => {
@@ -134,18 +133,13 @@ impl<C: SimulatedCore> Simulation<C> {
             SimFault::Deafen { .. } | SimFault::Mute { .. } | SimFault::Cut { .. } => {
                 CoverageEvent::OneWay
             }
-            SimFault::Noise { .. } | SimFault::NoiseAround { .. } => return,
             SimFault::SlowDisk { .. } => CoverageEvent::SlowDisk,
             SimFault::FullDisk { .. } => CoverageEvent::FullDisk,
-            SimFault::FailedSync { .. } => return,
             SimFault::Drift { .. } | SimFault::Jump { .. } => CoverageEvent::ClockFault,
             SimFault::Campaign { .. } => CoverageEvent::Campaign,
             SimFault::Upgrade { .. } => CoverageEvent::Upgraded,
-            SimFault::CorruptLog { .. }
-            | SimFault::LoseEnd { .. }
-            | SimFault::DamageSnapshot { .. }
-            | SimFault::Wipe { .. } => return,
-            SimFault::Operator(_) => return,
+            // The others count where they take effect.
+            _ => return,
         };
         self.coverage.count(kind);
     }
@@ -154,7 +148,6 @@ impl<C: SimulatedCore> Simulation<C> {
 /// Targets of faults, and the combined effect of all active faults.
 impl<C: SimulatedCore> Simulation<C> {
     fn affected_nodes(&self, what: &SimFault) -> Vec<usize> {
-        let one = |target: &Target| vec![self.find(*target)];
         match what {
             SimFault::PowerCut { .. } => (0..self.nodes.len()).collect(),
             SimFault::Split { group } => group
@@ -162,25 +155,8 @@ impl<C: SimulatedCore> Simulation<C> {
                 .map(|id| (id.0 - 1) as usize)
                 .filter(|p| *p < self.nodes.len())
                 .collect(),
-            SimFault::Cut { from, to, .. } => vec![self.find(*from), self.find(*to)],
-            SimFault::Ring | SimFault::Noise { .. } | SimFault::Operator(_) => Vec::new(),
-            SimFault::Crash { target, .. }
-            | SimFault::Pause { target }
-            | SimFault::Isolate { target }
-            | SimFault::Deafen { target }
-            | SimFault::Mute { target }
-            | SimFault::NoiseAround { target, .. }
-            | SimFault::SlowDisk { target, .. }
-            | SimFault::FullDisk { target }
-            | SimFault::FailedSync { target }
-            | SimFault::Drift { target, .. }
-            | SimFault::Jump { target, .. }
-            | SimFault::Upgrade { target }
-            | SimFault::CorruptLog { target, .. }
-            | SimFault::LoseEnd { target, .. }
-            | SimFault::DamageSnapshot { target, .. }
-            | SimFault::Wipe { target }
-            | SimFault::Campaign { target } => one(target),
+            SimFault::Operator(_) => Vec::new(),
+            _ => what.clone().targets_mut().into_iter().map(|target| self.find(*target)).collect(),
         }
     }
 

@@ -22,8 +22,8 @@
 //! Reading order: [`schedule`] (description of a run), [`swarm`] (from a seed to a schedule),
 //! [`fault_patterns`] (fault sequences that chance would not produce), [`simulation`] (event loop),
 //! [`faults`], [`clients`], [`properties`] (invariants), [`liveness`] (liveness once the faults
-//! end), `slowness` (liveness on slow links and disks), `greed` (overload),
-//! [`trace_logs`] (logs in the trace),
+//! end), `damage_limit` (promises to damaged clusters), `slowness` (liveness on slow links and
+//! disks), `greed` (overload), [`trace_logs`] (logs in the trace),
 //! [`saved_run`] (runs in files). The [`scenario_runner`] runs [scenarios](kvraft_scenario) written
 //! by users, and a [`script`] lets a test drive a run.
 //! Some seeds have [`users`] with different rights, and some standalone [`hosts`]. Everything that
@@ -41,6 +41,7 @@ mod client_step;
 pub mod clients;
 mod core_choice;
 pub mod coverage;
+mod damage_limit;
 mod disk_damage;
 mod effects;
 mod etcd_api;
@@ -96,7 +97,7 @@ pub use shrink::shrink;
 pub use swarm::{Bias, SimulationOptions};
 
 /// Result of a run.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Report {
     pub seed: u64,
     pub nodes: u64,
@@ -145,21 +146,7 @@ pub fn run(seed: u64, plan: &SimulationOptions) -> Report {
 
 /// Runs `schedule` with the core `C`.
 fn simulate<C: SimulatedCore>(schedule: Schedule, tracing: bool) -> Report {
-    let (seed, nodes) = (schedule.seed, schedule.nodes);
-    let mut report = Report {
-        seed,
-        nodes,
-        broken: None,
-        coverage: Coverage::default(),
-        steps: 0,
-        lived: Duration::ZERO,
-        acknowledged: 0,
-        undecided: 0,
-        digest: 0,
-        findings: Vec::new(),
-        story: Vec::new(),
-        line_times: Vec::new(),
-    };
+    let mut report = Report { seed: schedule.seed, nodes: schedule.nodes, ..Report::default() };
     if C::HAS_LEADER && schedule.hosts {
         return hosts::simulate::<C>(&schedule, tracing, report);
     }
@@ -177,6 +164,7 @@ fn simulate<C: SimulatedCore>(schedule: Schedule, tracing: bool) -> Report {
             None => drop(simulation.run(Instant(fault_phase), |_| false)?),
         }
         simulation.heal()?;
+        simulation.check_last_copies()?;
         simulation.clients.judge()?;
         simulation.judge_scenario()
     }));

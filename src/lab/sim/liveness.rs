@@ -2,13 +2,13 @@
 //!
 //! First only a random majority runs, drawn from the seed, which shows that no single node is
 //! needed. Then all nodes run. In both phases, a write through every live node must be
-//! acknowledged. In the end, all replicas must be equal.
+//! acknowledged. In the end, all replicas must be equal. None of this is required of a cluster
+//! with [too much damage](super::damage_limit).
 //!
 //! Raft guarantees progress only if messages take much less time than an election timeout (paper
 //! §5.6). A bare majority needs all of its links, so a single late message deposes the leader. The
 //! network's delays therefore vary less during this check.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::SimulatedCore;
@@ -17,15 +17,8 @@ use super::properties::{PropertyResult, PropertyViolation, progress};
 use super::schedule::CrashLoss;
 use super::simulation::{ScheduledEvent, Simulation};
 use kvraft_chaos::link::{Distribution, Policy};
-use kvraft_consensus::{Configuration, FaultModel};
+use kvraft_consensus::roster::Change;
 use kvraft_types::{NodeId, Random};
-
-/// Returns true if the nodes in `left` form a quorum.
-fn has_quorum(configuration: &Configuration, left: &BTreeSet<NodeId>, model: FaultModel) -> bool {
-    [&configuration.voters, &configuration.outgoing].into_iter().all(|voters| {
-        voters.is_empty() || model.is_quorum(voters.intersection(left).count(), voters.len())
-    })
-}
 
 /// Longest message delay after the faults end: half of the shortest election timeout.
 const LONGEST_DELAY: Duration = Duration::from_millis(75);
@@ -44,37 +37,25 @@ pub fn limit_jitter(network: Policy) -> Policy {
 /// Time limit for each condition that a healed cluster must reach.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
+/// Time for which clients keep trying a cluster with too much damage.
+const DAMAGED_TIME: Duration = Duration::from_secs(5);
+
 impl<C: SimulatedCore> Simulation<C> {
     /// Ends all faults and checks that the cluster makes progress.
     pub fn heal(&mut self) -> PropertyResult {
         self.story.record(self.now, || "— the faults end".to_owned());
-        self.clients.closing = true;
         self.end_all_faults()?;
         for node_index in 0..self.nodes.len() {
             self.start(node_index)?;
         }
-        // A node that has lost its state or its votes counts towards `f`, which the liars may have
-        // used up.
-        let liars = &self.properties.liars;
-        let is_faulty = |node: &Node<C>| {
-            !liars.contains(&node.id) && (node.has_lost_end || node.has_snapshot_damage())
-        };
-        let is_used_up = liars.len() >= C::FAULT_MODEL.tolerated(self.nodes.len()).max(1);
-        if is_used_up && self.nodes.iter().any(is_faulty) {
+        if !self.promises_progress() {
+            self.run(self.now + DAMAGED_TIME, |_| false)?;
+        }
+        self.clients.closing = true;
+        if !self.promises_progress() {
             return Ok(());
         }
-        self.run_until("every damaged log is repaired", |simulation| {
-            // A liar that delays its own requests may need longer to catch up.
-            let is_excused =
-                |node: &Node<C>| node.retired || simulation.properties.liars.contains(&node.id);
-            let is_whole = |node: &Node<C>| !node.has_lost_end || is_excused(node);
-            simulation.nodes.iter().all(|node| !node.repairing && is_whole(node))
-        })?;
-        let is_lost = |node: &Node<C>| node.retired && !self.properties.liars.contains(&node.id);
-        if !self.properties.liars.is_empty() && self.nodes.iter().any(is_lost) {
-            return Ok(());
-        }
-        self.await_intact_snapshots()?;
+        self.await_repairs()?;
         let down = self.minority();
         let ids: Vec<_> =
             down.iter().map(|node_index| self.nodes[*node_index].id.to_string()).collect();
@@ -100,7 +81,8 @@ impl<C: SimulatedCore> Simulation<C> {
         self.settle("there is a leader and no pending membership change (all nodes)")?;
         let all = self.live_members();
         self.probe(&all, "all nodes")?;
-        self.check_overload(&all)?;
+        self.check_partial_partition()?;
+        self.check_overload(&self.live_members())?;
         self.await_end_of_leases()?;
         self.run_until("all replicas are equal", |simulation| simulation.are_equal())?;
         self.finish_watches();
@@ -113,13 +95,8 @@ impl<C: SimulatedCore> Simulation<C> {
     /// configuration that a node knows.
     fn minority(&self) -> Vec<usize> {
         let mut random = Random::from_seed(self.schedule.seed ^ 0xacce_55ed);
-        let cores = self.nodes.iter().filter_map(Node::core);
-        let mut known: Vec<Configuration> = cores.map(|core| core.status().configuration).collect();
-        known.push(self.members.1.clone());
         let liars = &self.properties.liars;
-        let takes_part = |node: &&Node<C>| node.core().is_some() && !liars.contains(&node.id);
-        let mut left: BTreeSet<NodeId> =
-            self.nodes.iter().filter(takes_part).map(|node| node.id).collect();
+        let mut absent = &self.ids_where(|node| node.core().is_none() || node.damaged) | liars;
         let mut indexes: Vec<usize> = (0..self.nodes.len()).collect();
         // Falling silent is a lie too, and some traps of a liar close only then.
         let falls_silent = |id: &&NodeId| (self.schedule.seed ^ id.0).is_multiple_of(2);
@@ -128,21 +105,26 @@ impl<C: SimulatedCore> Simulation<C> {
         while !indexes.is_empty() {
             let node_index = indexes.swap_remove(random.below(indexes.len() as u64) as usize);
             let id = self.nodes[node_index].id;
-            if left.remove(&id) {
-                match known.iter().all(|it| has_quorum(it, &left, C::FAULT_MODEL)) {
-                    true => down.push(node_index),
-                    false => drop(left.insert(id)),
-                }
+            if !absent.contains(&id) && self.can_spare(&(&absent | &[id].into())) {
+                absent.insert(id);
+                down.push(node_index);
             }
         }
         down
     }
 
-    /// Returns true if the other live members are a quorum.
-    pub(crate) fn can_lose(&self, node_index: usize) -> bool {
-        let others = self.live_members().into_iter().filter(|other| *other != node_index);
-        let left = others.map(|other| self.nodes[other].id).collect();
-        has_quorum(&self.members.1, &left, C::FAULT_MODEL)
+    /// Returns the voters that are running, the leader first.
+    pub(crate) fn live_voters(&self) -> Vec<usize> {
+        let mut live = self.live_members();
+        live.retain(|node| self.members.1.voters.contains(&self.nodes[*node].id));
+        live.sort_by_key(|node| *node != self.leader());
+        live
+    }
+
+    /// Returns true if the live members besides `nodes` are a quorum.
+    pub(crate) fn can_lose(&self, nodes: &[usize]) -> bool {
+        let roster = Self::roster(&self.members.1, &self.ids_where(|node| !node.is_up()));
+        roster.survives(nodes.iter().map(|node| Change::Lose(self.nodes[*node].id)))
     }
 
     /// Waits until there is a leader whose configuration is committed.
@@ -187,7 +169,7 @@ impl<C: SimulatedCore> Simulation<C> {
     }
 
     /// Checks that a write through each of these nodes is acknowledged.
-    fn probe(&mut self, indexes: &[usize], who: &str) -> PropertyResult {
+    pub(crate) fn probe(&mut self, indexes: &[usize], who: &str) -> PropertyResult {
         let probers = self.start_probers(indexes, Duration::from_secs(1));
         let what = format!("a write through every live node is acknowledged ({who})");
         self.run_until(&what, |simulation| {

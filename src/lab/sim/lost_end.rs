@@ -7,23 +7,28 @@
 
 use super::SimulatedCore;
 use super::coverage::CoverageEvent;
-use super::node::{CLUSTER, Node};
+use super::disk_damage::DiskDamage;
+use super::node::Node;
 use super::properties::log_model::{LogModel, Tail};
 use super::properties::soundness::unsound;
-use super::properties::{PropertyResult, with_term_and_vote};
-use super::schedule::CrashLoss;
+use super::properties::{PropertyResult, PropertyViolation, progress, with_term_and_vote};
+use super::raft::check_quorum;
 use super::simulation::Simulation;
 use super::snapshot_fault::round_position;
 use kvraft_chaos::catalog::Damage;
+use kvraft_chaos::link::Policy;
 use kvraft_consensus::{Entry, Persist, ToBytes};
 use kvraft_storage::inspect::{Inspection, inspect};
 use kvraft_storage::required_end::{END_FILE, EndMarker};
-use kvraft_storage::{Identity, LogError, LogEvent, LogOptions, SegmentLog};
-use kvraft_types::{Instant, WriteId};
+use kvraft_storage::{LogError, LogEvent, LogOptions, SegmentLog};
+use kvraft_types::{Instant, LogIndex, Random, WriteId};
+
+/// Share of the runs that end with a partial partition, if they have enough voters.
+const PARTITION_SHARE: f64 = 0.25;
 
 impl<C: SimulatedCore> Node<C> {
     /// Damages a segment, mostly the newest. Returns false if there is nothing to lose.
-    fn lose_end(&self, damage: Damage, position: f64) -> bool {
+    pub(crate) fn lose_end(&self, damage: Damage, position: f64) -> bool {
         let Ok(found) = inspect(self.healthy_copy(), &mut |_| {}) else { return false };
         let position = round_position(position, 8.0);
         let thousandths = (position * 1000.0) as usize;
@@ -46,9 +51,12 @@ impl<C: SimulatedCore> Node<C> {
             return false;
         }
         let offset = start + (position * (end - start) as f64) as u64;
-        self.damage_at(&segment.file, damage, offset as usize);
-        // A shortened file is noticed without the marker.
-        if damage == Damage::Shorten && thousandths.is_multiple_of(3) {
+        // A shortened file is noticed without the marker, unless it ends right after a group, as a
+        // new log does. No group ends at an odd offset.
+        let loses_marker = damage == Damage::Shorten && thousandths.is_multiple_of(3);
+        let is_unmarked = loses_marker || recorded == 0;
+        self.damage_at(&segment.file, damage, offset as usize | usize::from(is_unmarked));
+        if loses_marker {
             self.disk.remove(END_FILE);
         }
         true
@@ -68,21 +76,6 @@ impl<C: SimulatedCore> Node<C> {
 }
 
 impl<C: SimulatedCore> Simulation<C> {
-    /// Crashes a node and makes its log lose its end, unless another node is damaged.
-    pub(crate) fn lose_end(&mut self, node_index: usize, damage: Damage, position: f64) {
-        let is_intact = |node: &Node<C>| !node.damaged && !node.has_snapshot_damage();
-        let is_repairable = match self.schedule.spares {
-            0 => C::FAULT_MODEL.repairs_lost_end(self.nodes.len()),
-            _ => self.can_spare(self.nodes[node_index].id),
-        };
-        if is_repairable && self.nodes[node_index].born && self.nodes.iter().all(is_intact) {
-            self.crash(node_index, CrashLoss::Nothing);
-            let node = &mut self.nodes[node_index];
-            node.has_lost_end = node.lose_end(damage, position);
-            node.damaged = node.has_lost_end;
-        }
-    }
-
     /// Checks that only a damaged node recovers, and notes the end of its recovery.
     pub(crate) fn track_recovery(&mut self, node_index: usize) -> PropertyResult {
         let node = &mut self.nodes[node_index];
@@ -90,13 +83,52 @@ impl<C: SimulatedCore> Simulation<C> {
         if node.is_recovering() && !node.damaged && !self.properties.liars.contains(&node.id) {
             return Err(unsound(format!("node {} wrongly reports a loss of data", node.id)));
         }
-        let has_ended = node.has_lost_end && node.core().is_some() && !node.is_recovering();
-        if has_ended && !node.has_unfinished_recovery() {
+        if node.core().is_none() || node.is_recovering() {
+            return Ok(());
+        }
+        node.counted_at = self.now;
+        if node.has_lost_end && !node.has_unfinished_recovery() {
             (node.has_lost_end, node.damaged) = (false, false);
             self.properties.logs.entry(node.id).and_modify(|model| model.is_recovering = false);
             self.story.record(self.now, || format!("{} takes part again", node.id));
         }
         Ok(())
+    }
+
+    /// Checks that a leader gives way if its majority includes a voter that recovers.
+    ///
+    /// The leader and that voter reach a bare majority. The voter waits for the answers of the
+    /// rest, so it never counts. All the other voters are connected, and must make progress.
+    pub(crate) fn check_partial_partition(&mut self) -> PropertyResult {
+        let mut random = Random::from_seed(self.schedule.seed ^ 0x9a27_1a15);
+        let voters = self.live_voters();
+        let is_wanted = random.chance(PARTITION_SHARE) && !self.schedule.faults.is_empty();
+        let Some((pair, others)) = voters.split_at_checked(2) else { return Ok(()) };
+        if !is_wanted || !C::HAS_LEADER || !self.can_lose(pair) {
+            return Ok(());
+        }
+        let position = random.below(1000) as f64 / 1000.0;
+        self.damage(pair[1], DiskDamage::LoseEnd(Damage::Shorten, position))?;
+        self.start(pair[1])?;
+        let (leader, victim) = (&self.nodes[pair[0]], &self.nodes[pair[1]]);
+        if !victim.has_lost_end {
+            return Ok(());
+        }
+        self.story.record(self.now, || {
+            format!("— {} and the damaged {} reach only a bare majority", leader.id, victim.id)
+        });
+        for far in &voters[C::FAULT_MODEL.quorum(self.members.1.voters.len())..] {
+            for (from, to) in pair.iter().flat_map(|near| [(*near, *far), (*far, *near)]) {
+                self.set_policy(from, to, Policy { cut: true, ..Policy::default() });
+            }
+        }
+        self.probe(others, "a partial partition").map_err(|violation| {
+            let has_stayed = violation.rule == &progress::RULE && self.nodes[pair[0]].leads;
+            let rule = if has_stayed { &check_quorum::RULE } else { violation.rule };
+            PropertyViolation { rule, ..violation }
+        })?;
+        self.apply_policies();
+        self.await_repairs()
     }
 
     /// Replaces the model of a node's log with what the loss has left. In a strict run, a node that
@@ -107,9 +139,8 @@ impl<C: SimulatedCore> Simulation<C> {
         if !node.has_lost_end || is_adopted || (self.properties.strict && !node.is_recovering()) {
             return Ok(false);
         }
-        let identity = Identity { cluster: CLUSTER, node: node.id };
         let options = LogOptions { bugs: self.schedule.setting.bugs, ..LogOptions::default() };
-        let (mut log, found) = SegmentLog::open(node.healthy_copy(), identity, options)?;
+        let (mut log, found) = SegmentLog::open(node.healthy_copy(), node.identity(), options)?;
         let mut entries: Vec<Entry> = Vec::new();
         loop {
             let next = entries.last().map_or(found.snapshot.index, |entry| entry.index).next();
@@ -133,7 +164,9 @@ impl<C: SimulatedCore> Simulation<C> {
         model.asked(&persist, None);
         model.durable(persist.seq);
         model.is_recovering = true;
-        self.properties.logs.insert(node.id, model);
+        let old = self.properties.logs.insert(node.id, model).unwrap_or_default();
+        let lost = found.last_index.max(LogIndex(1)).next()..=old.durable.tail().index;
+        self.coverage.add(CoverageEvent::MembersLost, lost.contains(&self.members.0).into());
         self.properties.durability.forget(node.id);
         self.coverage.count(CoverageEvent::EndLost);
         Ok(true)

@@ -12,7 +12,7 @@ use super::schedule::{CrashLoss, RunSettings};
 use super::script::{Script, ScriptEvent};
 use kvraft_chaos::SkewedClock;
 use kvraft_config::retention::Retention;
-use kvraft_consensus::{Config, Configuration, Lease};
+use kvraft_consensus::{Config, Configuration, Lease, TermAndVote, ToBytes};
 use kvraft_known_bugs::PeerBug;
 use kvraft_kv::StateMachineOptions;
 use kvraft_kv::version::{AUTH_VERSION, FIRST_VERSION, LATEST_VERSION};
@@ -24,10 +24,6 @@ use kvraft_types::{ClusterId, Instant, LogIndex, NodeId, Random, RequestId, Term
 
 /// Arbitrary cluster id.
 pub const CLUSTER: ClusterId = ClusterId(7);
-
-/// Maximum number of events that wait for a paused node. Further events are lost, as with the
-/// bounded buffer of a socket.
-const MAX_INBOX: usize = 4096;
 
 /// Small, so that every run compacts its history many times.
 const RETENTION: Retention = Retention::Revisions(50);
@@ -56,6 +52,8 @@ pub struct Node<C: SimulatedCore> {
     pub damaged: bool,
     /// True from the loss of an unknown part of its log until the node has recovered.
     pub(crate) has_lost_end: bool,
+    /// Latest time at which the node ran a core that counts towards a quorum.
+    pub(crate) counted_at: Instant,
     /// True while the node fetches the missing part of its damaged log from its peers.
     pub repairing: bool,
     /// True if the node never starts again: it was removed, or its disk is lost.
@@ -132,6 +130,7 @@ impl<C: SimulatedCore> Node<C> {
             born: false,
             damaged: false,
             has_lost_end: false,
+            counted_at: Instant::default(),
             repairing: false,
             retired: false,
             removed: false,
@@ -149,7 +148,7 @@ impl<C: SimulatedCore> Node<C> {
         if initial.is_none() {
             self.supports = LATEST_VERSION;
         }
-        let identity = Identity { cluster: CLUSTER, node: self.id };
+        let identity = self.identity();
         match initial {
             Some((members, commands)) => {
                 SegmentLog::create(&mut self.disk, identity, members, commands)?
@@ -277,8 +276,7 @@ impl<C: SimulatedCore> Node<C> {
         // so the flip is first tried on a copy.
         let copy = self.healthy_copy();
         copy.flip_bit(name, offset, bit);
-        let identity = Identity { cluster: CLUSTER, node: self.id };
-        let found = SegmentLog::open_damaged(copy, identity, LogOptions::default());
+        let found = SegmentLog::open_damaged(copy, self.identity(), LogOptions::default());
         accepts(found) && self.disk.flip_bit(name, offset, bit)
     }
 
@@ -287,6 +285,10 @@ impl<C: SimulatedCore> Node<C> {
         let copy = self.healthy_copy();
         copy.crash(Crash::LoseUnsynced);
         inspect(copy, &mut |_| {}).ok()
+    }
+
+    pub(crate) fn identity(&self) -> Identity {
+        Identity { cluster: CLUSTER, node: self.id }
     }
 
     /// Returns a copy of the disk without the faults that would prevent reading it.
@@ -298,13 +300,15 @@ impl<C: SimulatedCore> Node<C> {
         copy
     }
 
-    /// Returns the term of each entry on the disk, and of the one before the first.
-    pub(crate) fn stored_terms(&self) -> Result<BTreeMap<LogIndex, Term>, LogError> {
-        let identity = Identity { cluster: CLUSTER, node: self.id };
-        let (_, log) = SegmentLog::open(self.healthy_copy(), identity, LogOptions::default())?;
+    /// Returns the stored vote, and the term of each stored entry and of the one before the first.
+    pub(crate) fn stored_terms(&self) -> Result<(TermAndVote, BTreeMap<LogIndex, Term>), LogError> {
+        let (_, log) =
+            SegmentLog::open(self.healthy_copy(), self.identity(), LogOptions::default())?;
         let runs: BTreeMap<_, _> = [log.log_start].into_iter().chain(log.term_runs).collect();
         let indexes = (log.log_start.0.0..=log.last_index.0).map(LogIndex);
-        Ok(indexes.filter_map(|at| Some((at, *runs.range(..=at).next_back()?.1))).collect())
+        let terms = indexes.filter_map(|at| Some((at, *runs.range(..=at).next_back()?.1)));
+        let hard_state = C::HardState::from_bytes(&log.hard_state).unwrap_or_default();
+        Ok((C::term_and_vote(&hard_state), terms.collect()))
     }
 
     /// Returns the consensus core, if the node takes part in the cluster.
@@ -325,13 +329,6 @@ impl<C: SimulatedCore> Node<C> {
     /// Draws the latency of the next disk operation.
     pub fn draw_latency(&mut self) -> Duration {
         self.random.duration(self.latency.clone())
-    }
-
-    /// Queues an event until the node resumes.
-    pub fn keep(&mut self, event: Event<C::Message>) {
-        if self.inbox.len() < MAX_INBOX {
-            self.inbox.push_back(event);
-        }
     }
 }
 

@@ -111,7 +111,7 @@ impl<C: SimulatedCore> Simulation<C> {
         (node.repairing, node.damaged) = (false, node.has_lost_end);
         let (now, id) = (self.now, node.id);
         let Some(mut status) = node.core().map(Consensus::status) else { return Ok(()) };
-        let terms = node.stored_terms().map_err(|error| unreadable(id, &error))?;
+        let (stored, terms) = node.stored_terms().map_err(|error| unreadable(id, &error))?;
         let first_new = observations.iter().find_map(|observation| match observation {
             Observation::Asked(persist) => persist.entries.first(),
             _ => None,
@@ -120,6 +120,10 @@ impl<C: SimulatedCore> Simulation<C> {
             && let Some(term) = terms.get(&last)
         {
             (status.last_index, status.last_term) = (last, *term);
+        }
+        // A sole voter has begun an election in that turn.
+        if C::HAS_LEADER && status.voted_for == Some(id) && status.term > stored.term {
+            (status.term, status.voted_for) = (stored.term, stored.voted_for);
         }
         self.coverage.count(CoverageEvent::Repaired);
         self.story.record(now, || {
@@ -178,13 +182,20 @@ impl<C: SimulatedCore> Simulation<C> {
             Request::Write { command } => Request::Write { command: C::sign_as_client(command) },
             other => other,
         };
-        let event = Event::Client { ticket, request, timeout, trace: None };
-        if node.paused > 0 {
-            node.keep(event);
-        } else {
-            self.turn(node_index, event)?;
-        }
+        self.offer(node_index, Event::Client { ticket, request, timeout, trace: None })?;
         Ok(true)
+    }
+
+    /// Processes an event, or queues it until its node resumes.
+    pub(crate) fn offer(&mut self, node_index: usize, event: Event<C::Message>) -> PropertyResult {
+        let node = &mut self.nodes[node_index];
+        if node.paused == 0 {
+            return self.turn(node_index, event);
+        }
+        if node.inbox.len() < MAX_INBOX {
+            node.inbox.push_back(event);
+        }
+        Ok(())
     }
 
     /// Processes one event at one node, with all its immediate effects.
@@ -207,6 +218,7 @@ impl<C: SimulatedCore> Simulation<C> {
         }
         if repair_done {
             self.repaired(node_index, &observations)?;
+            self.check_last_copies()?;
         }
         self.track_recovery(node_index)?;
         self.trace_commit(node_index);
@@ -254,6 +266,7 @@ impl<C: SimulatedCore> Simulation<C> {
                 self.story.record(self.now, || format!("{id} {words}"));
             }
             self.properties.observe(id, observation)?;
+            self.check_change(node_index, observation)?;
             applied |= self.count_observation(node_index, observation);
         }
         // Scripted runs also compare the state that a node restores when it starts.
@@ -412,6 +425,10 @@ impl<C: SimulatedCore> Simulation<C> {
 fn unreadable(id: NodeId, error: &LogError) -> PropertyViolation {
     unsound(format!("the repaired log of node {id} is unreadable: {error}"))
 }
+
+/// Maximum number of events that wait for a paused node. Further events are lost, as with the
+/// bounded buffer of a socket.
+const MAX_INBOX: usize = 4096;
 
 /// Time for which a node that stopped by itself stays down.
 const RESTART_DELAY: Duration = Duration::from_millis(300);

@@ -83,6 +83,9 @@ pub struct RunSettings {
     pub founding_version: u16,
     /// Makes disk syncs do nothing, to test the checks themselves.
     pub lying_disks: bool,
+    /// Lets faults damage so many nodes that the others are no quorum.
+    #[serde(default)]
+    pub damages_majority: bool,
     /// Known bug to enable.
     pub bugs: EnabledBug,
     /// Reports a violated rule at once, not only the harm that results from it: see
@@ -200,6 +203,11 @@ pub enum OperatorRequest {
 }
 
 impl Schedule {
+    /// Adds a fault that begins at a fixed time.
+    pub(crate) fn add(&mut self, at: Duration, lasts: Duration, what: SimFault) {
+        self.faults.push(Fault::new(FaultTrigger::At(at), lasts, what));
+    }
+
     /// Returns the limits of the nodes. Those of the log are in [`RunSettings`].
     pub(crate) fn limits(&self) -> Limits {
         let greedy = self.clients.iter().find(|plan| plan.api == ClientApi::GreedyEtcd);

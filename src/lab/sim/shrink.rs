@@ -20,7 +20,7 @@
 
 use std::time::Duration;
 
-use super::schedule::{OperatorRequest, Schedule, SimFault, Target};
+use super::schedule::{Schedule, SimFault, Target};
 use super::{Algorithm, Report, Simulate};
 use kvraft_types::{Instant, NodeId};
 
@@ -73,40 +73,13 @@ fn failure_signature(
 
 /// Replaces the nodes after `last` as a run does, so that the fault says what happens.
 fn limit_nodes(fault: &mut SimFault, last: NodeId) {
-    use {OperatorRequest as Request, SimFault as Kind};
-    let limit = |target: &mut Target| {
+    if let SimFault::Split { group } = fault {
+        group.retain(|id| *id <= last);
+    }
+    for target in fault.targets_mut() {
         if let Target::Node(id) = target {
             *id = last.min(*id);
         }
-    };
-    match fault {
-        Kind::Split { group } => group.retain(|id| *id <= last),
-        Kind::Cut { from, to, .. } => [from, to].into_iter().for_each(limit),
-        Kind::Crash { target, .. }
-        | Kind::NoiseAround { target, .. }
-        | Kind::SlowDisk { target, .. }
-        | Kind::Drift { target, .. }
-        | Kind::Jump { target, .. }
-        | Kind::CorruptLog { target, .. }
-        | Kind::LoseEnd { target, .. }
-        | Kind::DamageSnapshot { target, .. }
-        | Kind::Pause { target }
-        | Kind::Isolate { target }
-        | Kind::Deafen { target }
-        | Kind::Mute { target }
-        | Kind::FullDisk { target }
-        | Kind::FailedSync { target }
-        | Kind::Campaign { target }
-        | Kind::Wipe { target }
-        | Kind::Upgrade { target }
-        | Kind::Operator(
-            Request::Demote { target }
-            | Request::Remove { target }
-            | Request::Replace { target }
-            | Request::Snapshot { target }
-            | Request::Transfer { to: Some(target) },
-        ) => limit(target),
-        Kind::PowerCut { .. } | Kind::Ring | Kind::Noise { .. } | Kind::Operator(_) => {}
     }
 }
 

@@ -130,11 +130,10 @@ impl<C: SimulatedCore> Simulation<C> {
     }
 
     fn draw_sick(&self, random: &mut Random) -> Vec<(usize, Sickness)> {
-        let voters = &self.members.1.voters;
-        let mut live = self.live_members();
-        live.retain(|node| voters.contains(&self.nodes[*node].id));
-        live.sort_by_key(|node| *node != self.leader());
-        live.truncate(live.len().saturating_sub(C::FAULT_MODEL.quorum(voters.len())));
+        let mut live = self.live_voters();
+        while !live.is_empty() && !self.can_lose(&live) {
+            live.pop();
+        }
         live.into_iter().map(|node| (node, Sickness::draw(random))).collect()
     }
 

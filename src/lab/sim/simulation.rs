@@ -98,6 +98,9 @@ pub struct Simulation<C: SimulatedCore> {
     pub members: (LogIndex, Configuration),
     /// Time and winner of each election so far.
     pub elected: Vec<(Instant, NodeId)>,
+    /// Committed entries of which faults have left no copy. `None` while no damage has exceeded a
+    /// minority.
+    pub(crate) destroyed: Option<BTreeSet<LogIndex>>,
     pub properties: Properties<C>,
     pub coverage: Coverage,
     pub story: Trace,
@@ -162,6 +165,7 @@ impl<C: SimulatedCore> Simulation<C> {
             injected: Vec::new(),
             members: (LogIndex(0), initial),
             elected: Vec::new(),
+            destroyed: None,
             told: BTreeMap::new(),
             commits: BTreeMap::new(),
             broadcasts: BTreeSet::new(),
@@ -300,12 +304,10 @@ impl<C: SimulatedCore> Simulation<C> {
         if !node.disk.step() {
             return Ok(());
         }
-        if node.paused > 0 {
-            node.keep(Event::Disk);
-            self.arrange_disk(index);
-            return Ok(());
-        }
-        self.turn(index, Event::Disk)
+        self.offer(index, Event::Disk)?;
+        // The disk of a paused node goes on.
+        self.arrange_disk(index);
+        Ok(())
     }
 
     pub fn arrange_disk(&mut self, index: usize) {
@@ -350,13 +352,7 @@ impl<C: SimulatedCore> Simulation<C> {
             _ => None,
         };
         self.nodes[to].addresses.learn_sender(sender);
-        let event = Event::Peer { from: sender, message };
-        let node = &mut self.nodes[to];
-        if node.paused > 0 {
-            node.keep(event);
-            return Ok(());
-        }
-        self.turn(to, event)?;
+        self.offer(to, Event::Peer { from: sender, message })?;
         match to_leader {
             Some(message) if !self.nodes[to].leads && self.nodes[to].is_up() => {
                 C::check_step_down(receiver, sender, &message)

@@ -68,7 +68,7 @@ impl<C: SimulatedCore> Simulation<C> {
         let slowness = Slowness::draw(&mut random);
         self.slow_down(slowness);
         let leader = self.leader();
-        if C::HAS_LEADER && random.chance(0.7) && self.can_lose(leader) {
+        if C::HAS_LEADER && random.chance(0.7) && self.can_lose(&[leader]) {
             self.nodes[leader].held_down += 1;
             self.crash(leader, CrashLoss::Nothing);
         }

@@ -19,8 +19,8 @@ use std::time::Duration;
 
 use self::one_fault::draw_fault;
 use super::fault_combinations::{
-    combine, corrupt_during_power_cuts, cut_power_after_snapshots, damage_snapshots, diverge_logs,
-    lose_ends, ms,
+    combine, corrupt_during_power_cuts, cut_power_after_snapshots, damage_several,
+    damage_snapshots, diverge_logs, lose_ends, ms,
 };
 use super::fault_patterns::FaultPattern;
 use super::schedule::{ClientApi, ClientPlan, Fault, FaultTrigger, RunSettings, Schedule};
@@ -90,6 +90,8 @@ pub struct Bias {
     /// Takes snapshots constantly and keeps no log entries that they cover. If `kinds` includes
     /// [`FaultCategory::Rot`], it damages snapshots instead, and varies their settings.
     pub snapshots: bool,
+    /// Damages several nodes at about the same time.
+    pub several_damaged: bool,
     /// Fault sequence to use instead of random faults, in an order that chance would not produce.
     pub script: Option<FaultPattern>,
 }
@@ -213,6 +215,9 @@ pub fn schedule(seed: u64, options: &SimulationOptions) -> Schedule {
     if is_unbiased && random.chance(0.1) {
         cut_power_after_snapshots(random, &mut schedule);
     }
+    if is_unbiased && nodes > 1 && random.chance(0.35) || options.bias.several_damaged {
+        damage_several(random, &mut schedule);
+    }
     schedule
 }
 
@@ -328,6 +333,7 @@ fn setting(random: &mut Random, options: &SimulationOptions) -> RunSettings {
         old_programs: false,
         founding_version: kvraft_kv::version::LATEST_VERSION,
         lying_disks: options.lying_disks,
+        damages_majority: false,
         bugs: options.bugs,
         strict: options.bugs == EnabledBug::none() && !options.lying_disks,
     }
@@ -356,12 +362,6 @@ fn kinds(random: &mut Random, options: &SimulationOptions) -> Vec<FaultCategory>
         [] => KINDS.iter().copied().filter(|_| random.chance(0.35)).collect(),
         kinds => kinds.to_vec(),
     };
-    // Corruption or loss of a disk may cost the cluster a node permanently. It can afford that only
-    // without membership changes.
-    let gone = |kind: &FaultCategory| matches!(kind, FaultCategory::Rot | FaultCategory::Wipe);
-    if kinds.contains(&FaultCategory::Membership) && options.bias.kinds.is_empty() {
-        kinds.retain(|kind| !gone(kind));
-    }
     if kinds.is_empty() {
         kinds.push(FaultCategory::Crash);
     }

@@ -1,6 +1,7 @@
 //! Damaged snapshots: replicas replace them from memory, from their logs or from their peers.
 //!
-//! The simulator's random runs damage one node at a time. These tests also damage several.
+//! The simulator's random runs require progress only if a quorum is intact. These tests also
+//! require it with more damage.
 
 use std::time::Duration;
 

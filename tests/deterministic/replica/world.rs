@@ -72,6 +72,7 @@ fn schedule(nodes: u64, seed: u64) -> Schedule {
         old_programs: false,
         founding_version: kvraft_kv::version::LATEST_VERSION,
         lying_disks: false,
+        damages_majority: false,
         bugs: EnabledBug::none(),
         strict: true,
     };

@@ -30,6 +30,8 @@ pub static COMMITS_STAY: Rule = Rule {
 pub struct Committed {
     /// Chain of each entry, the first node that applied it, and that node's term at the time.
     entries: Vec<(Chain, NodeId, Term)>,
+    /// Term and index of each entry.
+    pub(crate) positions: Vec<(Term, LogIndex)>,
     /// Last index that each node has applied.
     applied: std::collections::BTreeMap<NodeId, LogIndex>,
 }
@@ -66,6 +68,7 @@ impl Committed {
                 .map(|()| false),
             None => {
                 self.entries.push((chain, id, model.held.hard.term));
+                self.positions.push((term, index));
                 Ok(true)
             }
         }

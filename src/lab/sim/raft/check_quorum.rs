@@ -17,7 +17,8 @@ use kvraft_types::{Instant, NodeId};
 pub static RULE: Rule = Rule {
     name: "check-quorum",
     section: "dissertation, §6.2",
-    says: "a leader that has not heard from a majority within an election timeout steps down",
+    says: "a leader that has not heard from a majority of voters that count within an election \
+           timeout steps down",
 };
 
 /// Time limit: one or two election timeouts on the slowest clock.

@@ -1,26 +1,19 @@
 //! Search plan for each known bug of a Raft cluster.
 
-use std::time::Duration;
-
-use crate::bug_search::{BugSearch, SNAPSHOTS, WITH_MINORITY};
+use crate::bug_search::{BugSearch, SNAPSHOTS, plan_for};
 use crate::fault_patterns::FaultPattern;
 use crate::swarm::{Bias, FaultCategory, SimulationOptions, options_for};
-use kvraft_known_bugs::{Bug, EnabledBug};
+use kvraft_known_bugs::Bug;
 use kvraft_scenario::{self as scenario, Source};
 
 /// Returns the search plan for `bug`.
 pub(super) fn search_for(bug: Bug) -> BugSearch {
-    let unbiased = SimulationOptions {
-        nodes: WITH_MINORITY,
-        duration: Duration::from_secs(10),
-        bugs: EnabledBug::with(bug),
-        ..SimulationOptions::default()
-    };
     let (seeds, bias, description) = biased(bug);
-    let nodes = if bias.script == Some(FaultPattern::Rivals) { (5, 5) } else { unbiased.nodes };
+    let plan = plan_for(bug, bias);
     let plan = match bug {
-        Bug::NoPreVote => half_dead_leader(unbiased),
-        _ => SimulationOptions { nodes, bias, ..unbiased },
+        Bug::NoPreVote => half_dead_leader(plan),
+        Bug::CommitOldTerm => SimulationOptions { nodes: (5, 5), ..plan },
+        _ => plan,
     };
     BugSearch { plan, seeds, bias: description }
 }

@@ -13,7 +13,7 @@ use kvraft_chaos::catalog::Damage;
 use kvraft_chaos::link::Policy;
 use kvraft_types::NodeId;
 
-/// Fault of a simulated cluster.
+/// Fault of a simulated cluster. Damage has no effect if it would exceed the limit of the run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum SimFault {
@@ -90,25 +90,23 @@ pub enum SimFault {
     Campaign {
         target: Target,
     },
-    /// Crashes the node and flips a bit of its log, at a `position` from 0 to 1. Has no effect
-    /// while another node is damaged.
+    /// Crashes the node and flips a bit of its log, at a `position` from 0 to 1.
     CorruptLog {
         target: Target,
         position: f64,
     },
-    /// Crashes the node and shortens, zeroes or deletes a segment of its log. Has no effect while
-    /// another node is damaged.
+    /// Crashes the node and shortens, zeroes or deletes a segment of its log.
     LoseEnd {
         target: Target,
         damage: Damage,
         position: f64,
     },
-    /// Damages one of the node's snapshots. Has no effect while another node is damaged.
+    /// Damages one of the node's snapshots.
     DamageSnapshot {
         target: Target,
         fault: SnapshotFault,
     },
-    /// Crashes the node and empties its disk. Has no effect while any node is damaged.
+    /// Crashes the node and empties its disk.
     Wipe {
         target: Target,
     },
@@ -127,6 +125,43 @@ impl SimFault {
             SimFault::Campaign { .. } | SimFault::Jump { .. } | SimFault::Operator(_) => false,
             SimFault::DamageSnapshot { fault, .. } => fault.crashes,
             _ => true,
+        }
+    }
+
+    /// Returns the targets that the fault names.
+    pub(crate) fn targets_mut(&mut self) -> Vec<&mut Target> {
+        use {OperatorRequest as Request, SimFault as Kind};
+        match self {
+            Kind::Cut { from, to, .. } => vec![from, to],
+            Kind::Crash { target, .. }
+            | Kind::NoiseAround { target, .. }
+            | Kind::SlowDisk { target, .. }
+            | Kind::Drift { target, .. }
+            | Kind::Jump { target, .. }
+            | Kind::CorruptLog { target, .. }
+            | Kind::LoseEnd { target, .. }
+            | Kind::DamageSnapshot { target, .. }
+            | Kind::Pause { target }
+            | Kind::Isolate { target }
+            | Kind::Deafen { target }
+            | Kind::Mute { target }
+            | Kind::FullDisk { target }
+            | Kind::FailedSync { target }
+            | Kind::Campaign { target }
+            | Kind::Wipe { target }
+            | Kind::Upgrade { target }
+            | Kind::Operator(
+                Request::Demote { target }
+                | Request::Remove { target }
+                | Request::Replace { target }
+                | Request::Snapshot { target }
+                | Request::Transfer { to: Some(target) },
+            ) => vec![target],
+            Kind::PowerCut { .. }
+            | Kind::Split { .. }
+            | Kind::Ring
+            | Kind::Noise { .. }
+            | Kind::Operator(_) => Vec::new(),
         }
     }
 

@@ -9,18 +9,17 @@ mod schedule;
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::bug_search::BugSearch;
+use crate::bug_search::{BugSearch, plan_for};
 use crate::coverage::CoverageEvent;
 use crate::format::PRINTER;
 use crate::properties::{Properties, PropertyResult};
-use crate::{Rule, Schedule, SimulatedCore, SimulationOptions};
+use crate::{Bias, Rule, Schedule, SimulatedCore, SimulationOptions};
 use kvraft_consensus::{Config, Consensus, Entry, Lie, Payload, Persist, SignedCommand, Signer};
-use kvraft_known_bugs::{ByzantineBug, EnabledBug};
+use kvraft_known_bugs::ByzantineBug;
 use kvraft_kv::Command;
 use kvraft_simplex::keys::{Keyring, Scheme};
 use kvraft_simplex::liar::Liar;
@@ -175,8 +174,7 @@ impl SimulatedCore for Simplex {
     }
 
     fn search_for(bug: ByzantineBug) -> BugSearch {
-        let (bugs, duration) = (EnabledBug::with(bug), Duration::from_secs(10));
-        let plan = SimulationOptions { nodes: (4, 4), duration, bugs, ..Default::default() };
+        let plan = SimulationOptions { nodes: (4, 4), ..plan_for(bug, Bias::default()) };
         BugSearch { plan, seeds: 500, bias: "" }
     }
 }

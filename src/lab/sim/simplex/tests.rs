@@ -1,10 +1,13 @@
 //! One replica of Simplex, and what it refuses.
 
+use std::time::Duration;
+
 use super::*;
 use crate::node::Node;
 use crate::schedule::CrashLoss;
 use crate::{Algorithm, Simulate, SimulationOptions};
 use kvraft_consensus::Configuration;
+use kvraft_known_bugs::EnabledBug;
 use kvraft_kv::version::LATEST_VERSION;
 use kvraft_kv::{Operation, SessionId, SessionStamp};
 use kvraft_protocol::{AdminRequest, AdminResult, LeaseRequest, Request, Response};

@@ -71,6 +71,7 @@ fn settings(bugs: EnabledBug) -> RunSettings {
         old_programs: false,
         founding_version: kvraft_kv::version::LATEST_VERSION,
         lying_disks: false,
+        damages_majority: false,
         bugs,
         strict: false,
     }
