@@ -1,8 +1,11 @@
 //! `kvctl bench`: measures the performance of the cluster.
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use serde::Serialize;
+
+use bytes::Bytes;
 
 use crate::Global;
 use crate::common::confirmation::Confirmation;
@@ -12,11 +15,15 @@ use crate::common::job::{Job, Needs};
 use crate::common::units::{self, short_duration};
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::output::{self, Format, Progress, Table};
-use kvraft_client::Options;
-use kvraft_client::load_generator::{self, Mix, Report, Workload};
+use kvraft_client::load_generator::{self, Mix, Report, Target, Workload};
+use kvraft_client::{ClientError, Options};
 use kvraft_control::State;
-use kvraft_handle::error::SupervisorView;
+use kvraft_handle::StoreClient;
+use kvraft_handle::SupervisorView;
+use kvraft_kv::Query;
+use kvraft_kv::auth::AuthError;
 use kvraft_observe::build_info;
+use kvraft_protocol::Consistency;
 use kvraft_supervisor::engine::{self, Feature};
 
 /// Measure the cluster with a closed loop of clients
@@ -169,6 +176,31 @@ async fn run(global: &Global, command: Bench) -> CommandResult {
     }
 }
 
+/// Client that keeps a refusal of access control, because a report has only the text of an error.
+struct BenchClient<'a> {
+    store: StoreClient,
+    denial: &'a Cell<Option<AuthError>>,
+}
+
+impl BenchClient<'_> {
+    fn record(&self, error: ClientError) -> String {
+        self.denial.set(self.denial.get().or(error.auth_error()));
+        error.to_string()
+    }
+}
+
+impl Target for BenchClient<'_> {
+    async fn put(&self, key: Bytes, value: Bytes) -> Result<(), String> {
+        self.store.put(key, value).await.map_err(|error| self.record(error))
+    }
+
+    async fn get(&self, key: Bytes, stale: bool) -> Result<(), String> {
+        let consistency = if stale { Consistency::Stale } else { Consistency::Linearizable };
+        let read = self.store.query(&Query::Get { key }, consistency).await;
+        read.map(drop).map_err(|error| self.record(error))
+    }
+}
+
 async fn measure(global: &Global, command: &Bench) -> CommandResult {
     let max_in_flight = usize::from(command.clients.div_ceil(command.connections)).max(1);
     let options = Options::default()
@@ -176,9 +208,10 @@ async fn measure(global: &Global, command: &Bench) -> CommandResult {
         .with_max_in_flight(max_in_flight.max(32));
     let cluster = connection::connect_with(global, None, options.clone()).await?;
     let mut measured = describe_cluster(global, &cluster).await;
-    let mut clients = vec![cluster.client.clone()];
+    let denial = &Cell::new(None);
+    let mut clients = vec![BenchClient { store: cluster.client.clone(), denial }];
     for _ in 1..command.connections.min(command.clients) {
-        clients.push(cluster.route.another_client(&options).await?);
+        clients.push(BenchClient { store: cluster.route.another_client(&options).await?, denial });
     }
     let workload = Workload {
         mix: command.op.mix(),
@@ -193,7 +226,7 @@ async fn measure(global: &Global, command: &Bench) -> CommandResult {
         let _progress = Progress::spinner(format!("writing {} keys first", command.keys));
         let filled = load_generator::fill(&clients, &workload).await;
         filled.map_err(|error| {
-            Failure::failed(error).with_relayed_refusal().next(cleanup_hint(global))
+            Failure::failed(error).denied_by(denial.get()).next(cleanup_hint(global))
         })?;
     }
     let report = {
@@ -213,7 +246,7 @@ async fn measure(global: &Global, command: &Bench) -> CommandResult {
     match (report.operations, report.first_error) {
         (0, Some(error)) => {
             Err(Failure::new(Exit::NoQuorum, format!("no operation succeeded: {error}"))
-                .with_relayed_refusal()
+                .denied_by(denial.get())
                 .suggest("check the nodes", global.command("cluster status")))
         }
         _ => Ok(0),

@@ -150,7 +150,7 @@ pub fn main() -> ExitCode {
     match outcome {
         Ok(code) => ExitCode::from(code),
         Err(failure) => {
-            failure.print();
+            output::failure(&failure);
             ExitCode::from(if failure.quiet { 0 } else { failure.exit as u8 })
         }
     }

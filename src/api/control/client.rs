@@ -90,7 +90,7 @@ impl<C: capnp::capability::FromClientHook> ControlChannel<C> {
         match tokio::time::timeout(deadline, call).await {
             Ok(Ok(answer)) => Ok(answer),
             Ok(Err(error)) => Err(match error.extra.split_once(super::NOT_ALLOWED) {
-                Some((_, why)) => ControlError::Refused(why.to_owned().into()),
+                Some((_, why)) => ControlError::Refused(ControlRefusal::of_exception(why.into())),
                 None => ControlError::Broken { who: self.who.clone(), why: error.extra },
             }),
             Err(_) => Err(ControlError::Timeout {

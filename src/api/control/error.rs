@@ -1,6 +1,7 @@
 //! Errors of the control interface, and checked reads of single fields.
 
 use crate::refusal::ControlRefusal;
+use kvraft_kv::auth::AuthError;
 use kvraft_types::NodeId;
 
 /// Beginning of the error with which a node refuses a caller. Such a request had no effect.
@@ -42,6 +43,14 @@ impl ControlError {
     /// True if the error is a timeout of a supervisor that accepted the connection.
     pub fn is_silent_supervisor(&self) -> bool {
         matches!(self, ControlError::Timeout { is_supervisor: true, .. })
+    }
+
+    /// Returns the reason of access control, if it has refused the request.
+    pub fn auth_error(&self) -> Option<AuthError> {
+        match self {
+            ControlError::Refused(refusal) => refusal.kind.auth_error(),
+            _ => None,
+        }
     }
 
     pub(super) fn malformed(field: &'static str) -> impl Fn(capnp::Error) -> ControlError {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::client::{NodeClient, SHORT_TIMEOUT, refused};
 use super::error::{ControlError, STATUS_PROVES_NOTHING, text};
+use super::refusal::ControlRefusal;
 use kvraft_net::login::Login;
 use kvraft_protocol::Response;
 use kvraft_rpc::client_messages::read_response;
@@ -50,7 +51,7 @@ impl NodeClient {
             Err(error) if error.extra.is_empty() => error.to_string(),
             Err(error) => error.extra.replace("remote exception: ", ""),
         };
-        Err(ControlError::Refused(why.into()))
+        Err(ControlError::Refused(ControlRefusal::of_exception(why)))
     }
 
     /// Returns the members of the node's latest configuration.

@@ -75,7 +75,7 @@ async fn run(global: &Global, command: Down) -> CommandResult {
             }
             ShutdownReport { stopped: Vec::new(), left }
         }
-        Err(error) => return Err(global.cluster().launch_error(&directory, error).into()),
+        Err(error) => return Err(global.cluster().launch_error(&directory, error)),
     };
     drop(progress);
     let purged = command.purge && receipt.left.is_clean();

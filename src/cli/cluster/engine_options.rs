@@ -75,7 +75,7 @@ impl EngineOptions {
 
     /// Refuses options that differ from those with which the cluster was created.
     pub fn check_existing(&self, directory: &ClusterDirectory) -> Result<(), Failure> {
-        Ok(self.choice().check_existing(directory)?)
+        self.choice().check_existing(directory)
     }
 
     fn choice(&self) -> EngineChoice<'_> {

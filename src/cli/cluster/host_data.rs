@@ -14,22 +14,19 @@ use crate::output::{self, Progress};
 use kvraft_config::{HostPort, PEER_PORT};
 use kvraft_control::NodeClient;
 use kvraft_discovery::ask_other_hosts;
-use kvraft_hosts::replacement::Refusal;
 use kvraft_hosts::{Answer, silent};
 use kvraft_node_files::DataDirectory;
-use kvraft_node_files::DataError;
 use kvraft_node_files::DirectoryLock;
 use kvraft_node_files::LockError;
 use kvraft_node_files::MaintenanceLock;
 use kvraft_types::NodeId;
 
+pub use kvraft_failure::FORCE_HINT;
+
 /// Time limit for a node to answer, and to release its directory.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-
-pub const FORCE_HINT: &str =
-    "to replace the data of the hosts that answer, and lose their newer writes, pass --force";
 
 /// Options of a command that replaces the data of other hosts.
 #[derive(Debug, clap::Args)]
@@ -41,21 +38,6 @@ pub struct Replacement {
     /// Replace the data of the other hosts even if they serve; their newer writes are lost
     #[arg(long, requires = "data")]
     pub force: bool,
-}
-
-impl From<Refusal> for Failure {
-    fn from(refusal: Refusal) -> Failure {
-        let failure = Failure::failed(format!("nothing was changed: {refusal}"));
-        let failure = match refusal {
-            Refusal::Discarded(_) => {
-                failure.next("to use that cluster, start this node, which resumes or joins")
-            }
-            Refusal::Needless(_) => failure.next("start this node, and they elect a leader"),
-            Refusal::Outdated(host) => failure.next(format!("run this command on {host} instead")),
-            Refusal::Blocked(_) => failure,
-        };
-        failure.next(FORCE_HINT)
-    }
 }
 
 impl Replacement {
@@ -100,12 +82,6 @@ pub struct HostData {
     // In this order, because the node takes the first lock once the second is free.
     _lock: DirectoryLock,
     _maintenance: MaintenanceLock,
-}
-
-impl From<DataError> for Failure {
-    fn from(error: DataError) -> Failure {
-        Failure::failed(error.to_string())
-    }
 }
 
 impl HostData {

@@ -71,12 +71,13 @@ impl Launcher {
             store_urls: &urls(ports.iter(), tls.is_some()),
             store_tls: tls.as_ref(),
             users: clients,
-        })?;
+        })
+        .map_err(untested)?;
         named_clients::relay_api_server(&supervisor, server.address()).await?;
         for client in clients {
             add_client(&supervisor, directory, client).await?;
         }
-        server.wait_until_ready().await?;
+        server.wait_until_ready().await.map_err(untested)?;
 
         if self.bootstrap.get().is_none() {
             let objects = BootstrapObjects::read(&store).await?;
@@ -121,14 +122,12 @@ pub async fn stop(server: Option<ApiServer>) -> Result<(), Failure> {
     let Some(server) = server else { return Ok(()) };
     let lasted = server.check().await;
     server.stop().await;
-    Ok(lasted?)
+    lasted.map_err(untested)
 }
 
-impl From<ServerError> for Failure {
-    fn from(error: ServerError) -> Failure {
-        let failure = Failure::new(Exit::Undecided, format!("{error}, so nothing was tested"));
-        Failure { log: error.log().to_owned(), ..failure }
-    }
+fn untested(error: ServerError) -> Failure {
+    let failure = Failure::new(Exit::Undecided, format!("{error}, so nothing was tested"));
+    Failure { log: error.log().to_owned(), ..failure }
 }
 
 #[cfg(test)]

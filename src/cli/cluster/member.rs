@@ -14,8 +14,6 @@ use crate::common::units::{parse_positive_duration, short_duration};
 use crate::failure::CommandResult;
 use crate::output::{self, Format};
 use crate::{Global, cluster};
-use kvraft_handle::HandleError;
-use kvraft_handle::error::MemberError;
 use kvraft_handle::member::{Addition, Change, MemberName, Removal};
 use kvraft_types::NodeId;
 
@@ -125,12 +123,11 @@ async fn run(global: &Global, command: Member) -> CommandResult {
         Member::Retain(command) => return retain::run(global, command).await,
         Member::Add(Add { learner, id, peer_url, timeout }) => {
             let addition = Addition { node: id, is_learner: learner, peer_url, timeout };
-            let change = members.add(addition).await.map_err(|error| match error {
-                HandleError::Member(MemberError::JoinsByItself) => {
-                    refusal::of_addition(global, error.into())
-                }
-                other => other.into(),
-            })?;
+            let change =
+                members.add(addition).await.map_err(|failure| match global.cluster().hosts() {
+                    Some(_) => refusal::of_addition(global, failure),
+                    None => failure,
+                })?;
             (Action::Add, Some(if learner { "learner" } else { "voter" }), change)
         }
         Member::Promote(Promote { node, timeout }) => {

@@ -8,8 +8,8 @@ use kvraft_config::ClusterConfig;
 use kvraft_config::applied::{self, Pending};
 use kvraft_config::settings::{self, Change};
 use kvraft_control::ClusterStatus;
+use kvraft_handle::SupervisorView;
 use kvraft_handle::check_config;
-use kvraft_handle::error::SupervisorView;
 use serde_json::Value;
 
 /// Returns the pending settings of a local cluster that has just reported its `status`.

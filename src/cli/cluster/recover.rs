@@ -15,14 +15,12 @@ use crate::cluster::host_data::{FORCE_HINT, HostData, Replacement};
 use crate::common::connection;
 use crate::common::job::{Job, Needs};
 use crate::common::units::parse_positive_duration;
-use crate::failure::maintenance::of_recovery;
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::output::{self, Format, Table, format_ids};
 use crate::storage::revision_bump::RevisionBump;
 use kvraft_config::{HostPort, PEER_PORT, PeerUrls, in_use};
 use kvraft_discovery::peer_connector::{PeerConnector, Reach};
-use kvraft_handle::error::Runbook;
-use kvraft_handle::recovery::{Kept, PlannedRecovery, Proposal, RecoveryRequest};
+use kvraft_handle::recovery::{Kept, PlannedRecovery, Proposal, RecoveryRequest, recovery_failure};
 use kvraft_supervisor::recover::{
     self, Comparison, HostChanges, Neighbours, RecoveryPlan, RecoveryResult, Survivor,
     UnusedEntries,
@@ -163,7 +161,7 @@ async fn recover_host(global: &Global, command: &Recover, path: &Path) -> Comman
     let (host, is_forced) = (command.host.as_ref(), command.replacement.force);
     let changes = HostChanges { host, jump: command.bump.jump(), is_forced };
     let recovery = recover::plan_host(&data.directory.log(), identity, changes);
-    let explain = |error| of_recovery(&error, Runbook::QuorumLoss, &global.kvctl());
+    let explain = |error| recovery_failure(&error, "quorum-loss", &global.kvctl());
     let mut recovery = recovery.map_err(explain)?;
     match recover::neighbours(&recovery) {
         Neighbours::Hosts { own, others } => {

@@ -11,16 +11,15 @@ use crate::Global;
 use crate::common::job::{Job, Needs};
 use crate::common::member_by_member::{self, Procedure};
 use crate::common::units::parse_positive_duration;
-use crate::failure::{CommandResult, Failure};
+use crate::failure::{Cause, CommandResult, Failure};
 use crate::output::{self, Format};
 use kvraft_advice::Advice;
 use kvraft_config::ClusterConfig;
 use kvraft_config::applied::Pending;
 use kvraft_config::settings::Change;
-use kvraft_control::{Action, ControlError, SupervisorClient};
-use kvraft_handle::HandleError;
+use kvraft_control::{Action, SupervisorClient};
 use kvraft_net::tls::cluster_mode;
-use kvraft_supervisor::rolling_restart::{self, Rank, RestartError, RestartOptions};
+use kvraft_supervisor::rolling_restart::{self, Rank, RestartOptions};
 use kvraft_types::NodeId;
 
 /// Time limit for a node of `kvctl node restart` to become ready again.
@@ -158,7 +157,7 @@ impl Restarts<'_> {
         Ok(self.done)
     }
 
-    async fn restart(&self, node: NodeId) -> Result<(), HandleError> {
+    async fn restart(&self, node: NodeId) -> Result<(), Failure> {
         let Restarts { global, supervisor, options, .. } = *self;
         let Scope::Nodes { count } = self.scope else {
             return global.cluster().restart_node(supervisor, node, options).await;
@@ -182,17 +181,13 @@ impl Procedure for Restarts<'_> {
     }
 
     async fn step(&mut self, &Node(node): &Node) -> Result<(), Failure> {
-        self.restart(node).await.map_err(|error| {
+        self.restart(node).await.map_err(|failure| {
             // A safety check has refused, so nothing is wrong with the node.
-            if let HandleError::Control(ControlError::Refused(refusal))
-            | HandleError::Restart(RestartError::Control(ControlError::Refused(refusal))) =
-                &error
-                && refusal.can_override()
-            {
-                return error.into();
+            if matches!(failure.cause, Cause::Guard) {
+                return failure;
             }
             let kvctl = self.global.kvctl();
-            let failure = Failure::from(error)
+            let failure = failure
                 .suggest("check the nodes", kvctl.command("cluster status"))
                 .suggest("check its log", kvctl.command("cluster logs").option("--node", node));
             match &self.scope {

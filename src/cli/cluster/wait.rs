@@ -71,10 +71,9 @@ async fn run(global: &Global, command: Wait) -> CommandResult {
     let until = if command.leader { Until::Leader } else { Until::Ready };
     let view = match cluster.wait(until, command.timeout).await {
         Ok(view) => view,
-        Err(WaitError::Failed(error)) => return Err(error.into()),
+        Err(WaitError::Failed(failure)) => return Err(failure),
         Err(WaitError::Unready(unready)) => {
-            let Unready { error, last } = *unready;
-            let failure = Failure::from(error);
+            let Unready { failure, last } = *unready;
             return Err(match last.map(|view| view.diagnose(cluster)) {
                 Some((diagnosis, Some(remedy))) => {
                     explanation::with_diagnosis(global, failure, &diagnosis, remedy)

@@ -75,5 +75,5 @@ pub async fn connect_with(
     node: Option<NodeId>,
     options: Options,
 ) -> Result<ClusterConnection<'_>, Failure> {
-    Ok(global.cluster().client(node, options).await?)
+    global.cluster().client(node, options).await
 }

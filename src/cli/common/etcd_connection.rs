@@ -22,7 +22,7 @@ pub struct EtcdConnectOptions {
 
 /// Creates the client for the cluster without connecting.
 pub fn client(global: &Global, reach: &EtcdConnectOptions) -> Result<Client, Failure> {
-    Ok(global.cluster().api_client(reach.timeout)?)
+    global.cluster().api_client(reach.timeout)
 }
 
 /// Creates the client for a command that a remedy names. It also accepts kvraft's own sockets.
@@ -30,7 +30,7 @@ pub async fn maintenance_client(
     global: &Global,
     reach: &EtcdConnectOptions,
 ) -> Result<Client, Failure> {
-    Ok(global.cluster().maintenance_client(reach.timeout).await?)
+    global.cluster().maintenance_client(reach.timeout).await
 }
 
 /// Parses the duration of a lease: a time in whole seconds, or a number of seconds.

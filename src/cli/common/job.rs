@@ -11,7 +11,7 @@ use crate::cluster::standalone::hosts::Hosts;
 use crate::cluster::standalone::service::{Services, with_hints};
 use crate::failure::{CommandResult, Exit, Failure, explanation};
 use crate::{Global, output};
-use kvraft_handle::{ClusterHandle, HandleError};
+use kvraft_handle::ClusterHandle;
 use kvraft_supervisor::engine::Feature;
 use kvraft_supervisor::launch::has_endpoint;
 
@@ -164,7 +164,7 @@ impl Job {
         let handles_interrupt = self.needs == Needs::Session;
         tokio::select! {
             biased;
-            outcome = self.run_attached(global.clone(), attached.map_err(Failure::from)) => outcome,
+            outcome = self.run_attached(global.clone(), attached) => outcome,
             () = interrupt.signalled(), if !handles_interrupt => Err(interrupted),
         }
     }
@@ -202,7 +202,7 @@ impl Job {
             && let Ok(Some(_)) =
                 tokio::time::timeout(IDENTIFY_TIMEOUT, global.cluster().endpoint_to_confirm()).await
         {
-            return Err(HandleError::NeedsKvraft { what: format!("`kvctl {name}`") }.into());
+            return Err(Failure::needs_kvraft(&format!("`kvctl {name}`")));
         }
         match (self.needs, &self.on_hosts) {
             (Needs::Supervisor(_) | Needs::Session, _) => return Ok(()),

@@ -12,7 +12,7 @@ use kvraft_client::{CauseKind, ClientError};
 use kvraft_diagnosis::Diagnosis;
 use kvraft_etcd_client::Reason;
 use kvraft_handle::ClusterHandle;
-use kvraft_handle::error::SupervisorView;
+use kvraft_handle::SupervisorView;
 use kvraft_kv::Refusal;
 use tokio::time::{sleep, timeout};
 
@@ -27,7 +27,7 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
 pub async fn add(global: &Global, failure: Failure) -> Failure {
     let explained = match failure.cause {
         Cause::Explained => failure,
-        Cause::Other if failure.exit != Exit::NoQuorum => failure,
+        Cause::Other | Cause::Guard if failure.exit != Exit::NoQuorum => failure,
         Cause::SilentSupervisor => silent_supervisor::explain(global, failure),
         _ if lacks_space(&failure.cause) => explain_lack_of_space(global.cluster(), failure).await,
         _ => explain_by_state(global, failure).await,

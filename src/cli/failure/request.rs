@@ -7,8 +7,8 @@ use super::{Cause, Failure};
 use kvraft_client::{CauseKind, ClientError, EndpointState, EndpointStatus, FailureDetails};
 use kvraft_config::Address;
 use kvraft_control::{ClusterStatus, State};
-use kvraft_handle::error::SupervisorView;
-use kvraft_handle::{ClusterHandle, HandleError};
+use kvraft_handle::ClusterHandle;
+use kvraft_handle::SupervisorView;
 use kvraft_health::ProblemKind;
 
 pub fn reword(cluster: &ClusterHandle, view: &SupervisorView, failure: Failure) -> Failure {
@@ -123,7 +123,7 @@ fn cannot_connect(error: &ClientError, reasons: &str, failure: Failure) -> Failu
 }
 
 fn not_running(cluster: &ClusterHandle, error: &str, failure: Failure) -> Failure {
-    let down = Failure::from(HandleError::NotRunning(cluster.selection().clone().into()));
+    let down = cluster.selection().not_running();
     Failure { message: replace(error, &down.message, failure).message, ..down }
 }
 

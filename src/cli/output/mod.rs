@@ -301,20 +301,18 @@ pub fn nodes(count: impl std::fmt::Display) -> String {
     }
 }
 
-impl Failure {
-    /// Prints the message and the hints to standard error.
-    pub fn print(&self) {
-        if self.quiet {
-            return;
-        }
-        use anstyle::{AnsiColor, Style};
-        let red = Style::new().bold().fg_color(Some(AnsiColor::Red.into()));
-        let message = format!("{red}error:{red:#} {}", escaped(&self.message));
-        // A mark that points at a column of the line above it must stay below that.
-        let excerpt = message.find('\n').filter(|at| message[*at..].contains('^'));
-        let (prose, rest) = message.split_at(excerpt.unwrap_or(message.len()));
-        error_line(&(wrapped_for(io::stderr(), prose, "error: ".len()) + rest));
-        self.log.lines().for_each(|line| note(format!("       | {line}")));
-        self.hints.iter().cloned().for_each(hint);
+/// Prints the message and the hints of a failure to standard error.
+pub fn failure(failure: &Failure) {
+    if failure.quiet {
+        return;
     }
+    use anstyle::{AnsiColor, Style};
+    let red = Style::new().bold().fg_color(Some(AnsiColor::Red.into()));
+    let message = format!("{red}error:{red:#} {}", escaped(&failure.message));
+    // A mark that points at a column of the line above it must stay below that.
+    let excerpt = message.find('\n').filter(|at| message[*at..].contains('^'));
+    let (prose, rest) = message.split_at(excerpt.unwrap_or(message.len()));
+    error_line(&(wrapped_for(io::stderr(), prose, "error: ".len()) + rest));
+    failure.log.lines().for_each(|line| note(format!("       | {line}")));
+    failure.hints.iter().cloned().for_each(hint);
 }

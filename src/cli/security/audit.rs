@@ -14,7 +14,6 @@ use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format, Progress, Table};
 use kvraft_access::{AuditLog, AuditRecord};
 use kvraft_advice::Command;
-use kvraft_handle::HandleError;
 use kvraft_supervisor::engine::Feature;
 use kvraft_text::units::timestamp;
 use kvraft_text::unix_millis;
@@ -119,10 +118,8 @@ fn node_directories(global: &Global, command: &Audit) -> Result<Vec<PathBuf>, Fa
         fs::metadata(data.join("host.json")).map_err(|error| Failure::failed(failed(error)))?;
         return Ok(vec![data.clone()]);
     }
-    let directory = global.cluster().existing_directory().map_err(|error| match error {
-        HandleError::NoCluster { .. } => Failure::from(error)
-            .suggest("on the host of a standalone node", Command::kvctl("audit --data DIR")),
-        other => other.into(),
+    let directory = global.cluster().existing_directory().map_err(|failure| {
+        failure.suggest("on the host of a standalone node", Command::kvctl("audit --data DIR"))
     })?;
     match command.node.map(|id| (id, directory.node(id).path().to_owned())) {
         None => Ok(entries(directory.nodes()).collect()),

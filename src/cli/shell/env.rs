@@ -12,8 +12,7 @@ use crate::common::job::{Job, Needs};
 use crate::common::variables::{
     TLS_VARIABLES, Variable, client_variables, endpoints, urls, variables_for, voters,
 };
-use crate::failure::cluster::restart;
-use crate::failure::{CommandResult, Exit, Failure};
+use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format};
 use kvraft_ca::CertificateName;
 use kvraft_chaos::client::check_client_name;
@@ -93,8 +92,7 @@ async fn run(global: &Global, command: Env) -> CommandResult {
     let mut variables = variables_for(&endpoints, tls.as_ref());
     variables.extend(native);
     if variables.is_empty() {
-        let failure = Failure::new(Exit::Failed, "no node of this cluster serves etcd's API yet");
-        return Err(failure.next(restart(&global.kvctl())));
+        return Err(global.cluster().selection().lacks_etcd_api());
     }
     if global.output == Format::Table && command.client.is_none() && is_named_client() {
         let tls = TLS_VARIABLES.join(" ");

@@ -20,7 +20,7 @@ use kvraft_etcd_client::defragmentation::{defragment, finish_compaction};
 use kvraft_etcd_client::health::read_from;
 use kvraft_etcd_client::survey::{SurveyedMember, is_list_of_proxies};
 use kvraft_etcd_client::{Client, Error, Kind};
-use kvraft_handle::error::SurveyError;
+use kvraft_handle::behind_proxy;
 use kvraft_handle::with_timeout;
 use kvraft_supervisor::rolling_restart::Rank;
 
@@ -137,7 +137,7 @@ impl Targets {
         }
         let survey = global.cluster().survey().await?;
         if survey.is_proxied {
-            return Err(SurveyError::BehindProxy("`defrag --cluster`").into());
+            return Err(behind_proxy("`defrag --cluster`"));
         }
         targets.clients = survey.contacts().map(|contact| contact.client.clone()).collect();
         targets.unreached = survey.members.into_iter().filter(|it| it.contact.is_err()).collect();

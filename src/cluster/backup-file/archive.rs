@@ -3,19 +3,24 @@
 //! Only the beginning of the other files is examined, and nothing is written to a disk, so the
 //! paths in an archive are only ever shown.
 
+use std::fmt;
 use std::fs::File;
 use std::io::{self, Read};
 
 use flate2::read::DeflateDecoder;
 use rawzip::{CompressionMethod, MAX_CENTRAL_DIRECTORY_RECORD_SIZE, ZipArchive};
 
-use super::error::{NameList, UnpackError};
 use super::memory_copy::MAX_TRAILING_BYTES;
 use super::progress::BytesRead;
 use super::stream::{FileFormat, Stream};
+use kvraft_failure::Failure;
+
+/// Maximum number of names in an error, and of characters of each.
+const MAX_NAMES: usize = 10;
+const MAX_NAME_CHARS: usize = 200;
 
 /// Function that copies a snapshot out of its archive.
-pub type Extract<'a> = &'a mut dyn FnMut(Stream<'_>) -> Result<File, UnpackError>;
+pub type Extract<'a> = &'a mut dyn FnMut(Stream<'_>) -> Result<File, Failure>;
 
 /// Search for the snapshot in one archive.
 pub struct ArchiveSearch<'a> {
@@ -23,7 +28,7 @@ pub struct ArchiveSearch<'a> {
     name: &'a str,
     extract: Extract<'a>,
     /// The first snapshot. Its error waits, because it matters only if there is no second one.
-    first: Option<Result<File, UnpackError>>,
+    first: Option<Result<File, Failure>>,
     snapshots: NameList,
     others: NameList,
 }
@@ -35,15 +40,13 @@ impl<'a> ArchiveSearch<'a> {
     }
 
     /// Adds the bytes that it reads of the archive's files to `read`.
-    pub fn in_zip(mut self, archive: File, read: &BytesRead) -> Result<File, UnpackError> {
-        self.visit_zip(archive, read)
-            .map_err(|source| UnpackError::DamagedZip { name: self.name.to_owned(), source })?;
+    pub fn in_zip(mut self, archive: File, read: &BytesRead) -> Result<File, Failure> {
+        self.visit_zip(archive, read).map_err(|error| self.damaged("zip", error))?;
         self.finish()
     }
 
-    pub fn in_tar(mut self, archive: Stream<'_>) -> Result<File, UnpackError> {
-        self.visit_tar(archive)
-            .map_err(|source| UnpackError::DamagedTar { name: self.name.to_owned(), source })?;
+    pub fn in_tar(mut self, archive: Stream<'_>) -> Result<File, Failure> {
+        self.visit_tar(archive).map_err(|error| self.damaged("tar", error))?;
         self.finish()
     }
 
@@ -105,14 +108,52 @@ impl<'a> ArchiveSearch<'a> {
         }
     }
 
-    fn finish(self) -> Result<File, UnpackError> {
+    fn finish(self) -> Result<File, Failure> {
         let ArchiveSearch { name, first, snapshots, others, .. } = self;
-        let name = name.to_owned();
         match first {
             Some(first) if snapshots.count == 1 => first,
-            Some(_) => Err(UnpackError::SeveralSnapshots { name, snapshots }),
-            None if others.count == 0 => Err(UnpackError::EmptyArchive { name }),
-            None => Err(UnpackError::OtherFiles { name, others }),
+            Some(_) => {
+                let why = format!("{name} contains {} snapshots: {snapshots}", snapshots.count);
+                Err(Failure::failed(why).next("unpack the one that you want, and name that file"))
+            }
+            None if others.count == 0 => {
+                Err(Failure::failed(format!("{name} contains no snapshot: it has no files")))
+            }
+            None => Err(Failure::failed(format!("{name} contains no snapshot, only: {others}"))
+                .next("if one of these files holds a snapshot, unpack it and name the result")),
+        }
+    }
+
+    fn damaged(&self, format: &str, error: impl fmt::Display) -> Failure {
+        let name = self.name;
+        Failure::failed(format!("cannot unpack {name}: the {format} archive is damaged: {error}"))
+    }
+}
+
+/// Number of some files, and the names of the first.
+#[derive(Debug, Default)]
+struct NameList {
+    count: usize,
+    names: Vec<String>,
+}
+
+impl NameList {
+    fn add(&mut self, path: &[u8], remark: Option<&str>) {
+        self.count += 1;
+        if self.names.len() < MAX_NAMES {
+            let name: String = String::from_utf8_lossy(path).chars().take(MAX_NAME_CHARS).collect();
+            let remark = remark.map_or(String::new(), |remark| format!(" ({remark})"));
+            self.names.push(format!("{name}{remark}"));
+        }
+    }
+}
+
+impl fmt::Display for NameList {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.names.join(", "))?;
+        match self.count - self.names.len() {
+            0 => Ok(()),
+            more => write!(f, " and {more} more"),
         }
     }
 }

@@ -9,6 +9,7 @@ use serde::Serialize;
 use super::caveat::Caveat;
 use super::source::Source;
 use kvraft_etcd_snapshot::EtcdFacts;
+use kvraft_failure::Failure;
 use kvraft_kv::StateMachine;
 use kvraft_supervisor::backup::{self, BackupError, BackupInfo};
 use kvraft_text::units::short_size;
@@ -101,22 +102,19 @@ impl Summary {
     }
 
     /// Returns what [`Contents::write_for_etcd`] loses. Authentication may be lost only on request.
-    pub fn check_conversion(&self, drops_auth: bool) -> Result<Option<Caveat>, LosesAuth> {
+    pub fn check_conversion(&self, drops_auth: bool) -> Result<Option<Caveat>, Failure> {
         if self.etcd.is_some() || drops_auth {
             return Ok(None);
         }
         if self.auth_enabled {
-            return Err(LosesAuth);
+            let why = "the backup requires logins, but its users cannot be converted: etcd would \
+                       allow every request";
+            return Err(Failure::failed(why)
+                .next("pass --drop-auth, and add the users to etcd before clients can reach it"));
         }
         Ok((self.users + self.roles > 0).then_some(Caveat::LosesUsers))
     }
 }
-
-#[derive(Debug, thiserror::Error)]
-#[error(
-    "the backup requires logins, but its users cannot be converted: etcd would allow every request"
-)]
-pub struct LosesAuth;
 
 impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -7,7 +7,6 @@
 mod archive;
 mod caveat;
 mod contents;
-mod error;
 mod memory_copy;
 mod passphrase;
 mod progress;
@@ -16,10 +15,9 @@ mod source;
 mod stream;
 
 pub use caveat::Caveat;
-pub use contents::{Contents, LosesAuth, Summary};
-pub use error::{NameList, UnpackError};
+pub use contents::{Contents, Summary};
 pub use memory_copy::memory_file;
-pub use passphrase::{PassphraseError, read_passphrase};
+pub use passphrase::read_passphrase;
 pub use progress::{BytesRead, input_length};
 pub use retention::{OlderBackups, may_replace};
 pub use source::Source;

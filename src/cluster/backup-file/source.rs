@@ -8,12 +8,13 @@ use std::time::Duration;
 
 use super::archive::ArchiveSearch;
 use super::caveat::Caveat;
-use super::error::UnpackError;
 use super::memory_copy::MemoryCopy;
 use super::passphrase::read_passphrase;
 use super::progress::BytesRead;
 use super::stream::{FileFormat, Stream};
+use kvraft_advice::Command;
 use kvraft_backup_cipher::{MAGIC, decrypt};
+use kvraft_failure::Failure;
 use kvraft_supervisor::backup::BackupError;
 
 /// Interval between reports of the progress.
@@ -34,7 +35,7 @@ impl Source {
         path: &Path,
         passphrase_file: Option<&Path>,
         report: impl Fn(u64),
-    ) -> Result<Source, UnpackError> {
+    ) -> Result<Source, Failure> {
         let read = BytesRead::default();
         let mut opening = tokio::task::spawn_blocking({
             let path = path.to_owned();
@@ -57,10 +58,15 @@ impl Source {
         path: &Path,
         passphrase_file: Option<&Path>,
         read: &BytesRead,
-    ) -> Result<Source, UnpackError> {
+    ) -> Result<Source, Failure> {
         let name = path.display().to_string();
         if ["member/snap", "snap/db", "db"].iter().any(|inside| path.join(inside).exists()) {
-            return Err(UnpackError::DataDirectory { name });
+            let save = Command::kvctl("snapshot save etcd.db --endpoints HOST");
+            return Err(Failure::failed(format!(
+                "{name} is a data directory of etcd, not a snapshot"
+            ))
+            .suggest("start that etcd, and run", save)
+            .next("or: etcdctl snapshot save etcd.db"));
         }
         let mut unpacker = Unpacker { name: &name, passphrase_file, read, has_decrypted: false };
         let copy = if path == Path::new("-") {
@@ -120,11 +126,7 @@ struct Unpacker<'a> {
 impl Unpacker<'_> {
     /// Returns a copy of the snapshot in `input`, or `None` if it needs none. `file` is the same as
     /// `input`, unless that is a pipe.
-    fn unpack(
-        &mut self,
-        input: impl Read,
-        file: Option<&File>,
-    ) -> Result<Option<File>, UnpackError> {
+    fn unpack(&mut self, input: impl Read, file: Option<&File>) -> Result<Option<File>, Failure> {
         let name = self.name;
         let read = self.read;
         let mut stream = Stream::open(read.count(input)).map_err(cannot("read", name))?;
@@ -145,20 +147,24 @@ impl Unpacker<'_> {
                 ArchiveSearch::new(name, &mut extract).in_zip(archive, read)
             }
             (FileFormat::Unsupported(program), false) => {
-                Err(UnpackError::OtherCompression { name: name.to_owned(), program })
+                let why =
+                    format!("{name} is compressed with {program}, but kvctl reads gzip and zip");
+                let pipe = format!("pipe it through `{program} -dc`, and give - as the file");
+                Err(Failure::failed(why).next(pipe))
             }
             (FileFormat::Unsupported(_) | FileFormat::Zip | FileFormat::Gzip, _) => {
-                Err(UnpackError::CompressedTwice { name: name.to_owned() })
+                Err(Failure::failed(format!("{name} is compressed twice"))
+                    .next("unpack it once with gzip -d, and name the result"))
             }
-            (FileFormat::Unknown, true) => {
-                Err(UnpackError::OtherContents { name: name.to_owned() })
-            }
+            (FileFormat::Unknown, true) => Err(Failure::failed(format!(
+                "{name} is compressed with gzip, but contains no snapshot of kvraft or etcd"
+            ))),
         };
         copy.map(Some)
     }
 
     /// Copies one snapshot into memory, and decrypts it. `action` is the verb for an error.
-    fn copy(&mut self, mut stream: Stream<'_>, action: &'static str) -> Result<File, UnpackError> {
+    fn copy(&mut self, mut stream: Stream<'_>, action: &'static str) -> Result<File, Failure> {
         let name = self.name;
         let mut copy = MemoryCopy::new().map_err(cannot(action, name))?;
         if stream.format != FileFormat::Encrypted {
@@ -166,7 +172,8 @@ impl Unpacker<'_> {
             return Ok(copy.into_file());
         }
         let Some(passphrase_file) = self.passphrase_file else {
-            return Err(UnpackError::Encrypted { name: name.to_owned() });
+            return Err(Failure::usage(format!("{name} is encrypted"))
+                .next("name the file with its passphrase: --passphrase-file"));
         };
         let passphrase = read_passphrase(passphrase_file)?;
         stream.read_exact(&mut [0; MAGIC.len()]).map_err(cannot("decrypt", name))?;
@@ -176,8 +183,8 @@ impl Unpacker<'_> {
     }
 }
 
-fn cannot(action: &'static str, name: &str) -> impl Fn(io::Error) -> UnpackError {
-    move |source| UnpackError::Io { action, name: name.to_owned(), source }
+fn cannot(action: &'static str, name: &str) -> impl Fn(io::Error) -> Failure {
+    move |error| Failure::failed(format!("cannot {action} {name}: {error}"))
 }
 
 fn copy_whole(input: &mut impl Read) -> io::Result<File> {

@@ -5,7 +5,8 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::etcd_cluster::EtcdCluster;
-use super::{Activity, ClusterHandle, HandleError, Kind};
+use super::{Activity, ClusterHandle, Kind};
+use kvraft_failure::Failure;
 use kvraft_store_client::probe::{self, Connected};
 use kvraft_supervisor::remote::{AttachError, Attachment, RemoteOptions};
 
@@ -19,7 +20,7 @@ pub async fn attach(
     cluster: &ClusterHandle,
     exec: Option<Vec<String>>,
     timeout: Duration,
-) -> Result<Kind, HandleError> {
+) -> Result<Kind, Failure> {
     let tls = cluster.credentials(None)?;
     crate::check_schemes(&cluster.selection.endpoints, tls.as_ref())?;
     let endpoints = cluster.selection.endpoints.clone();
@@ -31,9 +32,7 @@ pub async fn attach(
         match probe::connect(&options.endpoints, options.tls.as_ref(), ETCD_TIMEOUT, native).await {
             Ok(Connected::Kvraft(attachment)) => return Ok(Kind::Attached(Box::new(attachment))),
             Ok(Connected::Etcd(_)) if options.exec.is_some() => {
-                return Err(HandleError::needs_kvraft(
-                    "reaching the hosts through --ssh or --exec",
-                ));
+                return Err(Failure::needs_kvraft("reaching the hosts through --ssh or --exec"));
             }
             Ok(Connected::Etcd(client)) => {
                 return Ok(Kind::ForeignEtcd(EtcdCluster::new(cluster, &client)?));
@@ -41,7 +40,9 @@ pub async fn attach(
             Err(AttachError::Unreachable(_)) if Instant::now() < deadline => {
                 sleep(RETRY_DELAY).await
             }
-            Err(error) => return Err(error.into()),
+            Err(AttachError::Unreachable(failure) | AttachError::Failed(failure)) => {
+                return Err(failure);
+            }
         }
     }
 }

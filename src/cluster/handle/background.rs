@@ -1,12 +1,13 @@
 //! Blocking work on another thread, so that this one can show progress and notice signals.
 
-use super::{Activity, ClusterHandle, HandleError};
+use super::{Activity, ClusterHandle};
+use kvraft_failure::Failure;
 
 pub async fn run<T: Send + 'static>(
     cluster: &ClusterHandle,
     activity: Activity,
     work: impl FnOnce() -> T + Send + 'static,
-) -> Result<T, HandleError> {
+) -> Result<T, Failure> {
     let _progress = cluster.operator.begin(activity);
-    Ok(tokio::task::spawn_blocking(work).await?)
+    tokio::task::spawn_blocking(work).await.map_err(|error| Failure::failed(error.to_string()))
 }

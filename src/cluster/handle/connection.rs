@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use super::etcd_cluster::{self, EtcdCluster};
 use super::nodes::select_addresses;
-use super::{ClusterHandle, HandleError, etcd_api, local_etcd, supervision};
+use super::{ClusterHandle, etcd_api, local_etcd, supervision};
 use kvraft_client::{Client, EndpointState, Options};
 use kvraft_config::{Endpoint, PeerEndpoint};
 use kvraft_evidence::keys::public_keys_file;
+use kvraft_failure::Failure;
 use kvraft_net::tls::Credentials;
 use kvraft_store_client::probe::{self, Connected};
 use kvraft_store_client::{Access, StoreClient};
@@ -40,7 +41,7 @@ impl<'a> Route<'a> {
     }
 
     /// Returns a client with connections of its own.
-    pub async fn another_client(&self, options: &Options) -> Result<StoreClient, HandleError> {
+    pub async fn another_client(&self, options: &Options) -> Result<StoreClient, Failure> {
         let Some(first) = &self.native else {
             return Ok(etcd_api::client(self.cluster, options.timeout)?.0.into());
         };
@@ -52,7 +53,7 @@ pub async fn to_store(
     cluster: &ClusterHandle,
     node: Option<NodeId>,
     mut options: Options,
-) -> Result<Connection<'_>, HandleError> {
+) -> Result<Connection<'_>, Failure> {
     let timeout = options.timeout;
     if local_etcd::serves_data(cluster) {
         let client = local_etcd::client(cluster, node)?;
@@ -95,7 +96,7 @@ pub async fn to_store(
             etcd_api::for_commands(cluster, &client, timeout)?.into()
         }
         Err(_) if is_etcd_at_native_endpoints(cluster).await => {
-            return Err(HandleError::needs_kvraft("an endpoint with `tcp:`"));
+            return Err(Failure::needs_kvraft("an endpoint with `tcp:`"));
         }
         Err(error) => return Err(error.into()),
     };
@@ -115,13 +116,14 @@ async fn restrict_to_node(
     node: NodeId,
     timeout: Duration,
     access: &Access,
-) -> Result<Client, HandleError> {
+) -> Result<Client, Failure> {
     let Some(place) = client.place_of(node).await else {
         let silent = client.endpoints().into_iter().filter_map(|status| match status.state {
-            EndpointState::Down(why) => Some(why.message),
+            EndpointState::Down(why) => Some(format!("; one does not answer: {}", why.message)),
             _ => None,
         });
-        return Err(HandleError::NotAnEndpoint { node, silent: silent.collect() });
+        let reasons = String::from_iter(silent);
+        return Err(Failure::usage(format!("none of the endpoints is node {node}{reasons}")));
     };
     let options = Options::default().with_timeout(timeout);
     Ok(access.connect(&[place], options).await?)

@@ -2,14 +2,19 @@
 
 use std::path::Path;
 
-use super::HandleError;
-use super::error::EngineError;
 use super::etcd_program::{check_program, find_program};
 use kvraft_config::etcd::{EtcdSettings, settings_file};
 use kvraft_config::gateway_errors::GatewayErrors;
 use kvraft_config::{ClusterConfig, ClusterDirectory};
 use kvraft_engine::{Engine, EngineSettings, Etcd, Kvraft, etcd_settings};
+use kvraft_failure::Failure;
 use kvraft_supervisor::settings_check::check_files;
+
+const GATEWAY_ERRORS_OF_ETCD: &str =
+    "--gateway-errors does not apply to etcd, which has the errors of its own version";
+
+const CHOOSE_ANOTHER_NAME: &str =
+    "choose another --name, or remove this cluster with `cluster down --purge`";
 
 /// One of the engines.
 #[derive(Clone, Copy, Debug)]
@@ -58,10 +63,10 @@ impl EngineChoice<'_> {
     }
 
     /// Finds the engine's program, checks it, and adapts the `config` of a new cluster.
-    pub async fn resolve(self, config: &mut ClusterConfig) -> Result<EngineSettings, HandleError> {
+    pub async fn resolve(self, config: &mut ClusterConfig) -> Result<EngineSettings, Failure> {
         if !self.is_etcd() {
             if self.has_settings() {
-                return Err(EngineError::SettingsWithoutEtcd.into());
+                return Err(Failure::usage("--binary and --etcd-flag need --engine etcd"));
             }
             if let Some(errors) = self.gateway_errors {
                 config.clients.gateway_errors = errors;
@@ -69,33 +74,35 @@ impl EngineChoice<'_> {
             return Ok(EngineSettings::default());
         }
         if self.gateway_errors.is_some() {
-            return Err(EngineError::GatewayErrorsOfEtcd.into());
+            return Err(Failure::usage(GATEWAY_ERRORS_OF_ETCD));
         }
         let settings = EtcdSettings::new(find_program(self.binary)?, self.flags.to_vec());
-        settings.check_flags().map_err(EngineError::InvalidSettings)?;
+        settings.check_flags().map_err(Failure::usage)?;
         settings.apply_to(config);
         check_config(&Etcd, config)?;
-        config.validate().map_err(EngineError::InvalidSettings)?;
+        config.validate().map_err(Failure::usage)?;
         check_program(&settings).await?;
         Ok(settings.into())
     }
 
     /// Refuses a choice that differs from the one with which the cluster was created.
-    pub fn check_existing(self, directory: &ClusterDirectory) -> Result<(), HandleError> {
+    pub fn check_existing(self, directory: &ClusterDirectory) -> Result<(), Failure> {
         let path = directory.path();
         let existing = kvraft_engine::of(path).name();
         if self.name.is_some_and(|name| name.as_str() != existing)
             || (self.has_settings() && existing != Etcd.name())
         {
-            return Err(EngineError::OtherEngine(existing).into());
+            let why = format!("this cluster exists with the engine {existing}");
+            return Err(Failure::usage(why).next(CHOOSE_ANOTHER_NAME));
         }
         if let Some(wanted) = self.gateway_errors {
             if existing == Etcd.name() {
-                return Err(EngineError::GatewayErrorsOfEtcd.into());
+                return Err(Failure::usage(GATEWAY_ERRORS_OF_ETCD));
             }
             let current = ClusterConfig::read(&directory.cluster_toml())?.clients.gateway_errors;
             if wanted != current {
-                return Err(EngineError::OtherGatewayErrors(current).into());
+                let why = format!("this cluster exists with --gateway-errors {current}");
+                return Err(Failure::usage(why).next(CHOOSE_ANOTHER_NAME));
             }
         }
         if self.has_settings() {
@@ -103,7 +110,8 @@ impl EngineChoice<'_> {
             if (self.binary.is_some() && find_program(self.binary)? != binary)
                 || (!self.flags.is_empty() && self.flags != flags)
             {
-                return Err(EngineError::OtherSettings.into());
+                return Err(Failure::usage("this cluster exists with another etcd or other flags")
+                    .next("start it without them, and change them with `cluster upgrade`"));
             }
         }
         Ok(())
@@ -119,19 +127,17 @@ impl EngineChoice<'_> {
 }
 
 /// Refuses the settings that the engine's nodes cannot follow, or whose files they cannot use.
-pub fn check_config(engine: &dyn Engine, config: &ClusterConfig) -> Result<(), HandleError> {
-    engine.check_config(config).map_err(EngineError::Config)?;
-    Ok(check_files(config).map_err(EngineError::File)?)
+pub fn check_config(engine: &dyn Engine, config: &ClusterConfig) -> Result<(), Failure> {
+    engine.check_config(config).map_err(|error| Failure::usage(error.to_string()))?;
+    check_files(config).map_err(|error| Failure::usage(error.to_string()))
 }
 
 /// Records the engine of a cluster, with its settings.
-pub fn save_engine(
-    directory: &ClusterDirectory,
-    settings: &EngineSettings,
-) -> Result<(), HandleError> {
+pub fn save_engine(directory: &ClusterDirectory, settings: &EngineSettings) -> Result<(), Failure> {
     if etcd_settings(settings).is_some() {
         directory.create()?;
     }
     let path = settings_file(directory.path());
-    Ok(settings.save(directory.path()).map_err(|source| EngineError::Save { path, source })?)
+    let saved = settings.save(directory.path());
+    saved.map_err(|error| Failure::failed(format!("cannot write {}: {error}", path.display())))
 }

@@ -5,16 +5,17 @@ use std::time::Duration;
 use futures::FutureExt;
 
 use super::etcd_cluster::with_timeout;
-use super::{ClusterHandle, HandleError, Kind, local_etcd};
+use super::{ClusterHandle, Kind, local_etcd};
 use kvraft_config::{ClusterDirectory, Endpoint, NodeConfig};
 use kvraft_control::SupervisorClient;
 use kvraft_etcd_client::{Client, Options, is_etcd};
+use kvraft_failure::Failure;
 
 /// Creates a client without connecting. Also returns the directory of a cluster of this machine.
 pub fn client(
     cluster: &ClusterHandle,
     timeout: Duration,
-) -> Result<(Client, Option<ClusterDirectory>), HandleError> {
+) -> Result<(Client, Option<ClusterDirectory>), Failure> {
     let selection = &cluster.selection;
     let (endpoints, id, directory) = if selection.is_relayed() || selection.replaces_local_cluster {
         let endpoints = selection.endpoints.iter().map(etcd_endpoint);
@@ -41,10 +42,10 @@ fn for_endpoints(
     endpoints: Vec<String>,
     directory: Option<&ClusterDirectory>,
     timeout: Duration,
-) -> Result<Client, HandleError> {
+) -> Result<Client, Failure> {
     let tls = cluster.credentials(directory)?;
     let client = Client::with_tls(endpoints, Options::default(), tls.as_ref());
-    for_commands(cluster, &client.map_err(HandleError::InvalidEndpoints)?, timeout)
+    for_commands(cluster, &client.map_err(Failure::usage)?, timeout)
 }
 
 /// Returns a client that acts as the command's user, at a member that counts.
@@ -52,7 +53,7 @@ pub fn for_commands(
     cluster: &ClusterHandle,
     client: &Client,
     timeout: Duration,
-) -> Result<Client, HandleError> {
+) -> Result<Client, Failure> {
     let client = with_timeout(client, timeout).with_login(cluster.login()?);
     // The relay would take the probes for calls of the user's program, and aim faults at them.
     if cluster.selection.is_relayed() {
@@ -76,7 +77,7 @@ async fn absent_endpoints(directory: Option<ClusterDirectory>) -> Option<Vec<Str
 pub async fn maintenance_client(
     cluster: &ClusterHandle,
     timeout: Duration,
-) -> Result<(Client, Option<ClusterDirectory>), HandleError> {
+) -> Result<(Client, Option<ClusterDirectory>), Failure> {
     match addresses_beside_sockets(cluster).await {
         Some(addresses) => Ok((for_endpoints(cluster, addresses, None, timeout)?, None)),
         None => client(cluster, timeout),
@@ -115,13 +116,12 @@ pub async fn endpoint_of_etcd(cluster: &ClusterHandle) -> Option<String> {
     is_etcd(&client).await.then(|| client.endpoint().to_owned())
 }
 
-fn etcd_endpoint(endpoint: &Endpoint) -> Result<String, HandleError> {
+fn etcd_endpoint(endpoint: &Endpoint) -> Result<String, Failure> {
     match endpoint {
         Endpoint::Host { .. } => Ok(endpoint.to_string()),
-        Endpoint::Native(_) => endpoint
-            .host()
-            .map(String::from)
-            .ok_or_else(|| HandleError::NativeEndpoint(endpoint.clone())),
+        Endpoint::Native(_) => endpoint.host().map(String::from).ok_or_else(|| {
+            Failure::usage(format!("{endpoint} does not serve etcd's API: use HOST:PORT"))
+        }),
     }
 }
 
@@ -129,11 +129,11 @@ fn etcd_endpoint(endpoint: &Endpoint) -> Result<String, HandleError> {
 fn cluster_endpoints(
     cluster: &ClusterHandle,
     nodes: &[NodeConfig],
-) -> Result<Vec<String>, HandleError> {
+) -> Result<Vec<String>, Failure> {
     let served = |node: &NodeConfig| node.grpc.map(|address| address.to_string());
     let endpoints: Vec<String> = nodes.iter().filter_map(served).collect();
     if endpoints.is_empty() {
-        return Err(HandleError::NoEtcdApi(cluster.selection.clone()));
+        return Err(cluster.selection.lacks_etcd_api());
     }
     Ok(endpoints)
 }

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use super::{ClusterHandle, Notice};
+use super::ClusterHandle;
 use kvraft_config::etcd::command_file;
 use kvraft_types::NodeId;
 
@@ -15,6 +15,5 @@ pub fn start_of(cluster: &ClusterHandle, node: NodeId) -> Option<String> {
 
 /// Reports and returns commands that have run.
 pub fn report(cluster: &ClusterHandle, commands: impl IntoIterator<Item = String>) -> Vec<String> {
-    let notify = |line: &String| cluster.operator.notify(Notice::Command(line.clone()));
-    commands.into_iter().inspect(notify).collect()
+    commands.into_iter().inspect(|line| cluster.operator.show_command(line)).collect()
 }

@@ -1,12 +1,13 @@
 //! The choice of the doctor's checks and remedies for a cluster.
 
 use super::etcd_cluster::EtcdCluster;
-use super::{ClusterHandle, HandleError, Kind, etcd_api, local_etcd, supervision};
+use super::{ClusterHandle, Kind, etcd_api, local_etcd, supervision};
 use kvraft_advice::{Advice, Kvctl};
 use kvraft_diagnosis::remedy::{self, Store};
 use kvraft_doctor::{DoctorCheck, Endpoints, check_etcd, check_local_store, check_standalone};
 use kvraft_etcd_client::survey::{Survey, SurveyedMember};
 use kvraft_etcd_client::{Options, health};
+use kvraft_failure::Failure;
 use kvraft_types::NodeId;
 
 pub struct Findings {
@@ -15,7 +16,7 @@ pub struct Findings {
     pub are_hosts_unchecked: bool,
 }
 
-pub async fn examine(cluster: &ClusterHandle) -> Result<Findings, HandleError> {
+pub async fn examine(cluster: &ClusterHandle) -> Result<Findings, Failure> {
     let kvctl = &cluster.selection.kvctl;
     if let Kind::ForeignEtcd(etcd) = &cluster.kind {
         let checks = check_etcd(endpoints(etcd, kvctl, true)).await;
@@ -31,7 +32,7 @@ pub async fn examine(cluster: &ClusterHandle) -> Result<Findings, HandleError> {
     Ok(Findings { checks, are_hosts_unchecked: true })
 }
 
-pub async fn examine_local(cluster: &ClusterHandle) -> Result<Vec<DoctorCheck>, HandleError> {
+pub async fn examine_local(cluster: &ClusterHandle) -> Result<Vec<DoctorCheck>, Failure> {
     let Ok(directory) = cluster.directory() else { return Ok(Vec::new()) };
     if !supervision::is_listening(&directory).await {
         return Ok(Vec::new());
@@ -67,7 +68,7 @@ pub async fn space_remedy(cluster: &ClusterHandle) -> Advice {
     remedy::free_space(kvctl, Store::ForeignEtcd(survey.as_ref()))
 }
 
-pub async fn survey(cluster: &ClusterHandle) -> Result<Survey, HandleError> {
+pub async fn survey(cluster: &ClusterHandle) -> Result<Survey, Failure> {
     at_endpoints(cluster).await?.survey().await
 }
 
@@ -84,7 +85,7 @@ pub async fn members_over_quota(cluster: &ClusterHandle) -> Vec<String> {
     members.map(SurveyedMember::name).collect()
 }
 
-async fn at_endpoints(cluster: &ClusterHandle) -> Result<EtcdCluster, HandleError> {
+async fn at_endpoints(cluster: &ClusterHandle) -> Result<EtcdCluster, Failure> {
     let timeout = Options::default().timeout;
     let (client, directory) = etcd_api::maintenance_client(cluster, timeout).await?;
     let mut store = EtcdCluster::new(cluster, &client)?;

@@ -5,7 +5,7 @@
 //! it wants, and the kind is private to this crate.
 //!
 //! The crate needs no terminal. It gets passwords from an [`Operator`], and tells that one what it
-//! does. Its [errors](error) hold facts, from which the caller derives exit codes and next steps.
+//! does. Each of its errors is a [`Failure`], with an exit code and the next steps.
 
 mod activity;
 mod attach;
@@ -13,7 +13,6 @@ mod background;
 pub mod backup;
 mod connection;
 mod engine_choice;
-pub mod error;
 mod etcd_api;
 mod etcd_cluster;
 mod etcd_commands;
@@ -23,7 +22,6 @@ mod hosts;
 mod local_etcd;
 pub mod member;
 mod nodes;
-mod notice;
 mod operator;
 pub mod recovery;
 mod restart;
@@ -38,16 +36,16 @@ mod view;
 use std::cell::Cell;
 use std::fmt;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
-use kvraft_advice::Advice;
+use kvraft_advice::{Advice, Command};
 use kvraft_config::{ClusterDirectory, ClusterName, Home, LayoutError, NodeConfig};
 use kvraft_control::{ClusterStatus, SupervisorClient};
 use kvraft_diagnosis::remedy::Store;
 use kvraft_diagnosis::{Access, Diagnosis};
 use kvraft_engine::{Engine, Etcd, Kvraft, driver_of};
 use kvraft_etcd_client::survey::Survey;
+use kvraft_failure::Failure;
 use kvraft_net::login::Login;
 use kvraft_net::tls::Credentials;
 use kvraft_supervisor::launch::{LaunchError, Until};
@@ -65,22 +63,19 @@ use upgrade::{Rollout, UpgradeRequest};
 pub use activity::Activity;
 pub use connection::{Connection, Route};
 pub use engine_choice::{EngineChoice, EngineName, check_config, save_engine};
-pub use error::HandleError;
-pub use etcd_cluster::with_timeout;
+pub use etcd_cluster::{behind_proxy, with_timeout};
 pub use examination::Findings;
 pub use hosts::Hosts;
 pub use kvraft_store_client::StoreClient;
 pub use kvraft_store_client::messages::key_value;
-pub use nodes::best_view;
-pub use notice::Notice;
-pub use operator::{Operator, OperatorError, ProgressLine};
+pub use operator::{Operator, ProgressLine};
 pub use selection::{Selection, check_schemes};
 pub use trial_scope::{KeyAccess, TrialScope};
-pub use view::{StatusView, Unready, WaitError};
+pub use view::{StatusView, SupervisorView, Unready, WaitError};
 
 /// The cluster of one command.
 pub struct ClusterHandle {
-    selection: Arc<Selection>,
+    selection: Selection,
     operator: Rc<dyn Operator>,
     kind: Kind,
     named_node: Cell<Option<NodeId>>,
@@ -107,12 +102,7 @@ impl ClusterHandle {
                 !driver_of(home.cluster(&selection.name).path()).has_native_api()
             });
         let kind = if is_local_etcd { Kind::LocalEtcd } else { Kind::Direct };
-        ClusterHandle {
-            selection: Arc::new(selection),
-            operator,
-            kind,
-            named_node: Cell::default(),
-        }
+        ClusterHandle { selection, operator, kind, named_node: Cell::default() }
     }
 
     /// Returns a handle that manages the cluster at the endpoints, once a node answers within
@@ -121,7 +111,7 @@ impl ClusterHandle {
         &self,
         exec: Option<Vec<String>>,
         timeout: Duration,
-    ) -> Result<ClusterHandle, HandleError> {
+    ) -> Result<ClusterHandle, Failure> {
         let kind = attach::attach(self, exec, timeout).await?;
         Ok(ClusterHandle {
             selection: self.selection.clone(),
@@ -145,9 +135,9 @@ impl ClusterHandle {
     }
 
     /// Fails if no supervisor can do `what`, which is the user's way to ask for it.
-    pub fn require_supervisor(&self, what: &str) -> Result<(), HandleError> {
+    pub fn require_supervisor(&self, what: &str) -> Result<(), Failure> {
         match self.kind {
-            Kind::ForeignEtcd(_) => Err(HandleError::needs_kvraft(what)),
+            Kind::ForeignEtcd(_) => Err(Failure::needs_kvraft(what)),
             _ => Ok(()),
         }
     }
@@ -173,7 +163,7 @@ impl ClusterHandle {
     }
 
     /// Returns the directory, and fails if it has no cluster.
-    pub fn existing_directory(&self) -> Result<ClusterDirectory, HandleError> {
+    pub fn existing_directory(&self) -> Result<ClusterDirectory, Failure> {
         let directory = self.directory()?;
         if directory.cluster_toml().exists() {
             Ok(directory)
@@ -183,7 +173,7 @@ impl ClusterHandle {
     }
 
     /// Reads the configuration files of all nodes, sorted by node.
-    pub fn configurations(&self) -> Result<Vec<NodeConfig>, HandleError> {
+    pub fn configurations(&self) -> Result<Vec<NodeConfig>, Failure> {
         nodes::configurations(self)
     }
 
@@ -194,7 +184,7 @@ impl ClusterHandle {
         &self,
         node: Option<NodeId>,
         options: kvraft_client::Options,
-    ) -> Result<Connection<'_>, HandleError> {
+    ) -> Result<Connection<'_>, Failure> {
         self.named_node.set(node);
         connection::to_store(self, node, options).await
     }
@@ -205,7 +195,7 @@ impl ClusterHandle {
     }
 
     /// Creates a client of etcd's API, which both engines serve, without connecting.
-    pub fn api_client(&self, timeout: Duration) -> Result<kvraft_etcd_client::Client, HandleError> {
+    pub fn api_client(&self, timeout: Duration) -> Result<kvraft_etcd_client::Client, Failure> {
         Ok(etcd_api::client(self, timeout)?.0)
     }
 
@@ -214,7 +204,7 @@ impl ClusterHandle {
     pub async fn maintenance_client(
         &self,
         timeout: Duration,
-    ) -> Result<kvraft_etcd_client::Client, HandleError> {
+    ) -> Result<kvraft_etcd_client::Client, Failure> {
         Ok(etcd_api::maintenance_client(self, timeout).await?.0)
     }
 
@@ -232,12 +222,12 @@ impl ClusterHandle {
     // Its supervisor.
 
     /// Connects to the supervisor. Starts a new one if the old one died.
-    pub async fn supervisor(&self) -> Result<SupervisorClient, HandleError> {
+    pub async fn supervisor(&self) -> Result<SupervisorClient, Failure> {
         Ok(supervision::connect(self).await?.0)
     }
 
     /// Requests the status of the cluster from its supervisor.
-    pub async fn status(&self) -> Result<ClusterStatus, HandleError> {
+    pub async fn status(&self) -> Result<ClusterStatus, Failure> {
         Ok(supervision::connect(self).await?.1)
     }
 
@@ -248,10 +238,10 @@ impl ClusterHandle {
     }
 
     /// Converts an error of the supervisor in `directory` into one that names the cluster.
-    pub fn launch_error(&self, directory: &ClusterDirectory, error: LaunchError) -> HandleError {
+    pub fn launch_error(&self, directory: &ClusterDirectory, error: LaunchError) -> Failure {
         match error {
             LaunchError::NoSuchCluster { .. } => self.missing(directory),
-            LaunchError::NotRunning { .. } => HandleError::NotRunning(self.selection.clone()),
+            LaunchError::NotRunning { .. } => self.selection.not_running(),
             other => other.into(),
         }
     }
@@ -259,12 +249,12 @@ impl ClusterHandle {
     // Its state.
 
     /// Returns the state and the health of the nodes.
-    pub async fn observe(&self) -> Result<StatusView, HandleError> {
+    pub async fn observe(&self) -> Result<StatusView, Failure> {
         view::observe(self).await
     }
 
     /// Asks the supervisor about the nodes, without replacing one that has died.
-    pub async fn supervisor_view(&self) -> error::SupervisorView {
+    pub async fn supervisor_view(&self) -> SupervisorView {
         view::of_supervisor(self).await
     }
 
@@ -274,12 +264,12 @@ impl ClusterHandle {
     }
 
     /// Runs the doctor's checks of a cluster that was [attached](ClusterHandle::attach).
-    pub async fn examine(&self) -> Result<Findings, HandleError> {
+    pub async fn examine(&self) -> Result<Findings, Failure> {
         examination::examine(self).await
     }
 
     /// Runs the doctor's checks of a local cluster's members. There are none unless it runs.
-    pub async fn examine_local(&self) -> Result<Vec<kvraft_doctor::DoctorCheck>, HandleError> {
+    pub async fn examine_local(&self) -> Result<Vec<kvraft_doctor::DoctorCheck>, Failure> {
         examination::examine_local(self).await
     }
 
@@ -309,7 +299,7 @@ impl ClusterHandle {
     }
 
     /// Asks the endpoints for their members, and each member for its status.
-    pub async fn survey(&self) -> Result<Survey, HandleError> {
+    pub async fn survey(&self) -> Result<Survey, Failure> {
         examination::survey(self).await
     }
 
@@ -319,7 +309,7 @@ impl ClusterHandle {
     }
 
     /// Returns the part of the cluster that a trial may use.
-    pub async fn trial_scope(&self) -> Result<TrialScope<'_>, HandleError> {
+    pub async fn trial_scope(&self) -> Result<TrialScope<'_>, Failure> {
         trial_scope::of(self).await
     }
 
@@ -335,12 +325,12 @@ impl ClusterHandle {
         supervisor: &SupervisorClient,
         node: NodeId,
         options: RestartOptions,
-    ) -> Result<(), HandleError> {
+    ) -> Result<(), Failure> {
         restart::restart(self, supervisor, node, options, || Ok(())).await
     }
 
     /// Prepares a backup. It takes no snapshot yet.
-    pub async fn backup(&self, request: BackupRequest) -> Result<Backup<'_>, HandleError> {
+    pub async fn backup(&self, request: BackupRequest) -> Result<Backup<'_>, Failure> {
         Backup::prepare(self, request).await
     }
 
@@ -350,15 +340,12 @@ impl ClusterHandle {
     }
 
     /// Plans the recovery from the loss of a quorum. It changes nothing yet.
-    pub fn plan_recovery(
-        &self,
-        request: &RecoveryRequest,
-    ) -> Result<PlannedRecovery<'_>, HandleError> {
+    pub fn plan_recovery(&self, request: &RecoveryRequest) -> Result<PlannedRecovery<'_>, Failure> {
         recovery::plan(self, request)
     }
 
     /// Plans the change of the members' programs and flags. It changes nothing yet.
-    pub async fn plan_upgrade(&self, request: &UpgradeRequest) -> Result<Rollout<'_>, HandleError> {
+    pub async fn plan_upgrade(&self, request: &UpgradeRequest) -> Result<Rollout<'_>, Failure> {
         upgrade::plan(self, request).await
     }
 
@@ -376,20 +363,23 @@ impl ClusterHandle {
         }
     }
 
-    fn missing(&self, directory: &ClusterDirectory) -> HandleError {
-        let directory = directory.path().to_owned();
-        HandleError::NoCluster { cluster: self.selection.clone(), directory }
+    fn missing(&self, directory: &ClusterDirectory) -> Failure {
+        let Selection { name, kvctl, .. } = &self.selection;
+        let directory = directory.path().display();
+        Failure::failed(format!("there is no cluster `{name}` (looked in {directory})"))
+            .suggest("start one", kvctl.command("cluster up -n 5"))
+            .suggest("or list the existing clusters", Command::kvctl("cluster list"))
     }
 
-    fn login(&self) -> Result<Option<Login>, HandleError> {
-        self.operator.login().map_err(HandleError::Operator)
+    fn login(&self) -> Result<Option<Login>, Failure> {
+        self.operator.login()
     }
 
     fn credentials(
         &self,
         directory: Option<&ClusterDirectory>,
-    ) -> Result<Option<Credentials>, HandleError> {
-        self.operator.credentials(directory).map_err(HandleError::Operator)
+    ) -> Result<Option<Credentials>, Failure> {
+        self.operator.credentials(directory)
     }
 }
 

@@ -1,10 +1,11 @@
 //! Connections to a cluster of this machine whose nodes serve only etcd's API.
 
 use super::nodes::select_addresses;
-use super::{ClusterHandle, HandleError, Kind};
+use super::{ClusterHandle, Kind};
 use kvraft_config::etcd::{PROCESS_NAME, data_directory};
 use kvraft_config::{Address, Endpoint, NodeConfig};
 use kvraft_etcd_client::{Client, Options};
+use kvraft_failure::Failure;
 use kvraft_types::NodeId;
 
 /// True if data commands go to such a cluster. The environment may have the sockets of another one.
@@ -19,7 +20,7 @@ pub fn serves_data(cluster: &ClusterHandle) -> bool {
 }
 
 /// Creates a client without a login for the cluster, or for one of its nodes.
-pub fn client(cluster: &ClusterHandle, node: Option<NodeId>) -> Result<Client, HandleError> {
+pub fn client(cluster: &ClusterHandle, node: Option<NodeId>) -> Result<Client, Failure> {
     let nodes = cluster.configurations()?;
     let selection = &cluster.selection;
     let all: Vec<_> = if selection.is_relayed() {
@@ -30,11 +31,16 @@ pub fn client(cluster: &ClusterHandle, node: Option<NodeId>) -> Result<Client, H
     };
     let endpoints = Vec::from_iter(select_addresses(&all, node)?.into_iter().flatten());
     if !endpoints.is_empty() {
-        Client::new(endpoints, Options::default()).map_err(HandleError::InvalidEndpoints)
+        Client::new(endpoints, Options::default()).map_err(Failure::usage)
     } else if cluster.directory()?.supervisor_socket().exists() {
-        Err(HandleError::NodesDown { cluster: selection.clone(), node })
+        let why = match node {
+            Some(node) => format!("node {node} is not running"),
+            None => "no node is running".to_owned(),
+        };
+        Err(Failure::no_quorum(why)
+            .suggest("check the nodes", selection.kvctl.command("cluster status")))
     } else {
-        Err(HandleError::NotRunning(selection.clone()))
+        Err(selection.not_running())
     }
 }
 

@@ -1,14 +1,14 @@
-//! The nodes of a cluster, as its files and its status list them.
+//! The nodes of a cluster, as its files list them.
 
 use std::path::{Path, PathBuf};
 
-use super::{ClusterHandle, HandleError};
+use super::ClusterHandle;
 use kvraft_config::{ClusterConfig, ClusterDirectory, NodeConfig};
-use kvraft_control::{ClusterStatus, NodeStatus};
+use kvraft_failure::Failure;
 use kvraft_supervisor::state::StateFile;
 use kvraft_types::NodeId;
 
-pub fn configurations(cluster: &ClusterHandle) -> Result<Vec<NodeConfig>, HandleError> {
+pub fn configurations(cluster: &ClusterHandle) -> Result<Vec<NodeConfig>, Failure> {
     let directory = cluster.existing_directory()?;
     directory.check_owner()?;
     let mut found = Vec::new();
@@ -17,7 +17,7 @@ pub fn configurations(cluster: &ClusterHandle) -> Result<Vec<NodeConfig>, Handle
             .push(NodeConfig::read(&path).or_else(|error| derive(&directory, &path).ok_or(error))?);
     }
     if found.is_empty() {
-        return Err(HandleError::NotRunning(cluster.selection.clone()));
+        return Err(cluster.selection.not_running());
     }
     found.sort_by_key(|config| config.node);
     Ok(found)
@@ -42,22 +42,22 @@ fn node_files(nodes: &Path) -> Vec<PathBuf> {
 pub fn select_addresses<A: Clone>(
     all: &[(NodeId, A)],
     node: Option<NodeId>,
-) -> Result<Vec<A>, HandleError> {
+) -> Result<Vec<A>, Failure> {
     let wanted = all.iter().filter(|(id, _)| node.is_none_or(|node| node == *id));
     let addresses: Vec<A> = wanted.map(|(_, address)| address.clone()).collect();
     match node {
-        Some(node) if addresses.is_empty() => {
-            Err(HandleError::NotAmong { node, nodes: all.iter().map(|(id, _)| *id).collect() })
-        }
+        Some(node) if addresses.is_empty() => Err(not_among(node, all.iter().map(|(id, _)| *id))),
         _ => Ok(addresses),
     }
 }
 
-/// Returns the report of the leader or, without one, that of the most advanced node.
-pub fn best_view(status: &ClusterStatus) -> Option<&NodeStatus> {
-    let reports = || status.nodes.iter().filter_map(|node| node.report.as_ref());
-    let leader = reports().find(|report| Some(report.node) == status.leader);
-    leader.or_else(|| reports().max_by_key(|report| (report.term, report.commit_index)))
+pub fn not_among(node: NodeId, nodes: impl Iterator<Item = NodeId>) -> Failure {
+    Failure::usage(format!("there is no node {node}; the nodes are {}", list(nodes)))
+}
+
+/// Lists nodes for a message.
+pub fn list(nodes: impl IntoIterator<Item = NodeId>) -> String {
+    Vec::from_iter(nodes.into_iter().map(|node| node.to_string())).join(", ")
 }
 
 #[cfg(test)]

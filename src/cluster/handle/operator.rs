@@ -3,28 +3,32 @@
 use futures::future::LocalBoxFuture;
 
 use super::activity::Activity;
-use super::notice::Notice;
 use kvraft_config::ClusterDirectory;
 use kvraft_control::SupervisorClient;
 use kvraft_etcd_client::survey::SurveyedMember;
+use kvraft_failure::Failure;
 use kvraft_net::login::Login;
 use kvraft_net::tls::Credentials;
-
-/// Error of an [`Operator`], which the handle returns to its caller unchanged.
-pub type OperatorError = Box<dyn std::error::Error + Send + Sync>;
 
 pub trait Operator {
     /// Returns the user to act as, if any. The handle asks only when it needs one, because the
     /// answer may take a prompt.
-    fn login(&self) -> Result<Option<Login>, OperatorError>;
+    fn login(&self) -> Result<Option<Login>, Failure>;
 
     /// Returns the certificates for the cluster in `directory`, or else for the endpoints.
     fn credentials(
         &self,
         directory: Option<&ClusterDirectory>,
-    ) -> Result<Option<Credentials>, OperatorError>;
+    ) -> Result<Option<Credentials>, Failure>;
 
-    fn notify(&self, notice: Notice);
+    /// Tells a fact that the operator should know, although the work continues.
+    fn note(&self, text: &str);
+
+    /// Tells a fact that may need a remedy, although the work continues.
+    fn warn(&self, text: &str);
+
+    /// Shows a command of etcd's programs, with which an operator can repeat a step in production.
+    fn show_command(&self, line: &str);
 
     /// Shows an activity until the result is dropped.
     fn begin(&self, activity: Activity) -> Box<dyn ProgressLine>;
@@ -35,13 +39,13 @@ pub trait Operator {
         &'a self,
         supervisor: &'a SupervisorClient,
         activity: Activity,
-    ) -> LocalBoxFuture<'a, OperatorError>;
+    ) -> LocalBoxFuture<'a, Failure>;
 
     /// Fails unless the `member` may be removed, which cannot be undone.
     fn confirm_removal<'a>(
         &'a self,
         member: &'a SurveyedMember,
-    ) -> LocalBoxFuture<'a, Result<(), OperatorError>>;
+    ) -> LocalBoxFuture<'a, Result<(), Failure>>;
 }
 
 /// Display of work that is under way.

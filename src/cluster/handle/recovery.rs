@@ -6,11 +6,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::error::{RecoveryError, Runbook};
 use super::member::add_node;
 use super::restore::raise_survivor;
-use super::{Activity, ClusterHandle, HandleError, Kind, Notice};
+use super::{Activity, ClusterHandle, Kind};
+use kvraft_advice::{Advice, Command, Kvctl};
 use kvraft_control::SupervisorClient;
+use kvraft_failure::Failure;
 use kvraft_health::HealthReport;
 use kvraft_hosts::revision_jump::RevisionJump;
 use kvraft_supervisor::launch::{self, LaunchError, StartOptions};
@@ -88,7 +89,7 @@ pub struct Refilled {
 pub(crate) fn plan<'a>(
     cluster: &'a ClusterHandle,
     request: &RecoveryRequest,
-) -> Result<PlannedRecovery<'a>, HandleError> {
+) -> Result<PlannedRecovery<'a>, Failure> {
     let directory = cluster.existing_directory()?;
     let RecoveryRequest { survivors, keeps_voters, jump } = request;
     if !matches!(cluster.kind, Kind::LocalEtcd) {
@@ -100,7 +101,8 @@ pub(crate) fn plan<'a>(
         return Ok(PlannedRecovery { proposal, change, refill: None });
     }
     if *keeps_voters {
-        return Err(RecoveryError::CannotKeepVoters.into());
+        return Err(Failure::usage("etcd's --force-new-cluster keeps only one voter")
+            .next("omit --keep-voters; new members take the places of the others"));
     }
     let planned = recover::etcd::plan(&directory, survivors);
     let (recovery, comparison) = planned.map_err(|error| failed(cluster, error))?;
@@ -112,26 +114,42 @@ pub(crate) fn plan<'a>(
     Ok(PlannedRecovery { proposal, change, refill: Some(refill) })
 }
 
-fn failed(cluster: &ClusterHandle, source: RecoverError) -> HandleError {
+fn failed(cluster: &ClusterHandle, error: RecoverError) -> Failure {
     let runbook = match cluster.kind {
-        Kind::LocalEtcd => Runbook::EtcdDisasters,
-        _ => Runbook::QuorumLoss,
+        Kind::LocalEtcd => "etcd-disasters",
+        _ => "quorum-loss",
     };
-    RecoveryError::Failed { cluster: cluster.selection.clone(), runbook, source: Box::new(source) }
-        .into()
+    recovery_failure(&error, runbook, &cluster.selection.kvctl)
+}
+
+/// Adds the next step to the error of a recovery, whose instructions are in `runbook`.
+pub fn recovery_failure(error: &RecoverError, runbook: &'static str, kvctl: &Kvctl) -> Failure {
+    let failure = Failure::failed(error.to_string());
+    match error {
+        RecoverError::Running | RecoverError::NodeRuns { .. } => {
+            failure.suggest("take it down (no quorum needed)", kvctl.command("cluster down"))
+        }
+        _ => failure.suggest("see the runbook", Command::runbook(runbook)),
+    }
+}
+
+/// Returns the steps that remain of a recovery which must still add `missing` nodes.
+pub fn finish_recovery(missing: usize, kvctl: &Kvctl) -> Advice {
+    let additions = std::iter::repeat_n(kvctl.command("member add"), missing);
+    Advice::new("finish the recovery", [kvctl.command("cluster up")].into_iter().chain(additions))
 }
 
 impl RecoveryChange<'_> {
     /// Gets what the later steps need from the operator. A prompt for a password must come before
     /// anything changes.
-    pub fn prepare(&self) -> Result<(), HandleError> {
+    pub fn prepare(&self) -> Result<(), Failure> {
         match self.method {
             Method::Append(_) => Ok(()),
             Method::Force(..) => self.cluster.login().map(drop),
         }
     }
 
-    pub async fn carry_out(self) -> Result<RecoveryResult, HandleError> {
+    pub async fn carry_out(self) -> Result<RecoveryResult, Failure> {
         let done = match self.method {
             Method::Append(recovery) => recovery.carry_out(),
             Method::Force(recovery, RevisionJump::None) => recovery.carry_out(None),
@@ -146,12 +164,14 @@ impl RecoveryChange<'_> {
 
 impl Refill<'_> {
     /// Runs the steps. Each node has the time `timeout` to become ready.
-    pub async fn run(&self, timeout: Duration) -> Result<Refilled, HandleError> {
+    pub async fn run(&self, timeout: Duration) -> Result<Refilled, Failure> {
         let cluster = self.cluster;
         let started = self.start_survivor(timeout).await;
         let mut commands = cluster.report_start_commands([self.survivor]);
         let supervisor = started.map_err(|error| self.unfinished(error.into(), 0))?;
-        cluster.operator.notify(Notice::ForcedNewCluster);
+        cluster
+            .operator
+            .note("in production, remove --force-new-cluster before this member restarts");
         let mut added = Vec::new();
         while added.len() < self.nodes {
             let joined = add_node(cluster, &supervisor, None, false, timeout).await;
@@ -170,11 +190,7 @@ impl Refill<'_> {
         Ok(supervisor)
     }
 
-    fn unfinished(&self, cause: HandleError, added: usize) -> RecoveryError {
-        RecoveryError::Unfinished {
-            cluster: self.cluster.selection.clone(),
-            missing: self.nodes - added,
-            cause: Box::new(cause),
-        }
+    fn unfinished(&self, failure: Failure, added: usize) -> Failure {
+        failure.next(finish_recovery(self.nodes - added, &self.cluster.selection.kvctl))
     }
 }

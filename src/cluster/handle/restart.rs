@@ -1,7 +1,8 @@
 //! The restart of one node of a running cluster.
 
-use super::{ClusterHandle, HandleError, Notice, token};
+use super::{ClusterHandle, token};
 use kvraft_control::SupervisorClient;
+use kvraft_failure::Failure;
 use kvraft_supervisor::rolling_restart::{self, RestartOptions};
 use kvraft_types::NodeId;
 
@@ -11,11 +12,15 @@ pub async fn restart(
     supervisor: &SupervisorClient,
     node: NodeId,
     options: RestartOptions,
-    prepare: impl FnOnce() -> Result<(), HandleError>,
-) -> Result<(), HandleError> {
+    prepare: impl FnOnce() -> Result<(), Failure>,
+) -> Result<(), Failure> {
     // Without a token, the leader of an etcd restarts without a transfer.
     let _token = token::lend(cluster, supervisor).await;
     prepare()?;
-    let still_leads = |why| cluster.operator.notify(Notice::RestartsAsLeader { node, why });
-    Ok(rolling_restart::restart(supervisor, node, options, still_leads).await?)
+    let still_leads = |why| {
+        cluster
+            .operator
+            .note(&format!("restarting node {node} while it is still the leader: {why}"));
+    };
+    rolling_restart::restart(supervisor, node, options, still_leads).await
 }

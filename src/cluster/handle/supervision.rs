@@ -1,18 +1,21 @@
 //! Calls of a cluster's supervisor, which is replaced if it has died.
 
-use super::{Activity, ClusterHandle, HandleError, Notice};
+use super::{Activity, ClusterHandle};
 use kvraft_config::ClusterDirectory;
 use kvraft_control::{ClusterStatus, ControlError, SupervisorClient};
+use kvraft_failure::Failure;
 use kvraft_supervisor::launch::{self, LaunchError, StartOptions};
 
 /// Maximum number of attempts if a supervisor accepts the connection and then breaks it.
 const MAX_ATTEMPTS: u32 = 3;
 
+const REPLACED: &str = "the supervisor was gone; a new one has adopted the running nodes";
+
 /// Connects to the supervisor and requests the status. One attempt may not suffice: the kernel
 /// still accepts connections for a dying process.
 pub async fn connect(
     cluster: &ClusterHandle,
-) -> Result<(SupervisorClient, ClusterStatus), HandleError> {
+) -> Result<(SupervisorClient, ClusterStatus), Failure> {
     cluster.require_supervisor("this command")?;
     let directory = cluster.directory()?;
     let mut attempts = 0;
@@ -26,7 +29,7 @@ pub async fn connect(
             Err(error) => return Err(error.into()),
             Ok(status) => {
                 if adopted {
-                    cluster.operator.notify(Notice::SupervisorReplaced);
+                    cluster.operator.note(REPLACED);
                 }
                 return Ok((supervisor, status));
             }
@@ -40,9 +43,11 @@ pub async fn replace_if_dead(cluster: &ClusterHandle) {
         return;
     }
     match launch::connect_or_adopt(&directory, &StartOptions::default()).await {
-        Ok((_, true)) => cluster.operator.notify(Notice::SupervisorReplaced),
+        Ok((_, true)) => cluster.operator.note(REPLACED),
         Err(error @ (LaunchError::NotStarted { .. } | LaunchError::Program(_))) => {
-            cluster.operator.notify(Notice::SupervisorNotReplaced(error));
+            cluster
+                .operator
+                .warn(&format!("the supervisor is gone, and cannot be replaced: {error}"));
         }
         // The command itself reports a cluster that is down or missing.
         _ => {}
@@ -60,11 +65,11 @@ pub async fn follow<T>(
     supervisor: &SupervisorClient,
     activity: Activity,
     call: impl Future<Output = Result<T, ControlError>>,
-) -> Result<T, HandleError> {
+) -> Result<T, Failure> {
     tokio::select! {
         // The operator must be ready to cancel before the call begins.
         biased;
-        error = cluster.operator.follow(supervisor, activity) => Err(HandleError::Operator(error)),
-        done = call => done.map_err(HandleError::Control),
+        failure = cluster.operator.follow(supervisor, activity) => Err(failure),
+        done = call => Ok(done?),
     }
 }

@@ -7,16 +7,17 @@ use std::io::{self, Write};
 
 use tempfile::NamedTempFile;
 
-use super::{ClusterHandle, HandleError, Kind, local_etcd};
+use super::{ClusterHandle, Kind, local_etcd};
 use kvraft_config::etcd::TOKEN_FILE_PREFIX;
 use kvraft_control::SupervisorClient;
 use kvraft_etcd_client::{AuthError, Reason};
+use kvraft_failure::Failure;
 
 /// Lends a token until the result is dropped. Returns `None` without a user or a need for one.
 pub async fn lend(
     cluster: &ClusterHandle,
     supervisor: &SupervisorClient,
-) -> Result<Option<NamedTempFile>, HandleError> {
+) -> Result<Option<NamedTempFile>, Failure> {
     if !matches!(cluster.kind, Kind::LocalEtcd) {
         return Ok(None);
     }
@@ -34,6 +35,7 @@ pub async fn lend(
         file.as_file().lock()?;
         Ok(file)
     };
-    let unwritable = |source| HandleError::WriteInto { directory: directory.path().into(), source };
-    write().map(Some).map_err(unwritable)
+    write().map(Some).map_err(|error| {
+        Failure::failed(format!("cannot write into {}: {error}", directory.path().display()))
+    })
 }

@@ -1,8 +1,9 @@
 //! The part of a cluster that a trial may use.
 
 use super::etcd_cluster::{self, EtcdCluster};
-use super::{ClusterHandle, HandleError, Kind};
+use super::{ClusterHandle, Kind};
 use kvraft_etcd_client::survey::Survey;
+use kvraft_failure::Failure;
 use kvraft_net::tls::Credentials;
 
 pub enum TrialScope<'a> {
@@ -17,7 +18,7 @@ pub struct KeyAccess<'a>(&'a EtcdCluster);
 
 impl KeyAccess<'_> {
     /// Returns the members, and fails if no voter answers.
-    pub async fn survey(&self) -> Result<Survey, HandleError> {
+    pub async fn survey(&self) -> Result<Survey, Failure> {
         let survey = self.0.survey().await?;
         etcd_cluster::voter(&survey, None)?;
         Ok(survey)
@@ -28,7 +29,7 @@ impl KeyAccess<'_> {
     }
 }
 
-pub async fn of(cluster: &ClusterHandle) -> Result<TrialScope<'_>, HandleError> {
+pub async fn of(cluster: &ClusterHandle) -> Result<TrialScope<'_>, Failure> {
     let Kind::ForeignEtcd(etcd) = &cluster.kind else { return Ok(TrialScope::WholeCluster) };
     Ok(TrialScope::OwnKeys(KeyAccess(etcd.refuse_proxy("`kvctl verify`").await?)))
 }

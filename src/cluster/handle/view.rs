@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::error::SupervisorView;
 use super::etcd_cluster::EtcdCluster;
-use super::{Activity, ClusterHandle, HandleError, Kind, supervision};
+use super::{Activity, ClusterHandle, Kind, supervision};
 use kvraft_advice::Advice;
 use kvraft_config::Endpoint;
 use kvraft_control::{ClusterStatus, SupervisorClient};
@@ -14,6 +13,7 @@ use kvraft_diagnosis::Diagnosis;
 use kvraft_diagnosis::remedy::Store;
 use kvraft_etcd_client::health::judge;
 use kvraft_etcd_client::survey::Survey;
+use kvraft_failure::{Cause, Failure};
 use kvraft_health::HealthReport;
 use kvraft_supervisor::launch::{self, Until};
 
@@ -41,22 +41,31 @@ impl StatusView {
     }
 }
 
+/// State of a client's cluster, as the supervisor on this machine reports it.
+#[derive(Debug)]
+pub enum SupervisorView {
+    /// The client has endpoints, which may belong to any cluster.
+    Elsewhere,
+    Silent,
+    Report(Box<ClusterStatus>),
+}
+
 #[derive(Debug, thiserror::Error)]
 pub enum WaitError {
-    #[error("{}", .0.error)]
+    #[error("{}", .0.failure)]
     Unready(Box<Unready>),
     #[error(transparent)]
-    Failed(#[from] HandleError),
+    Failed(#[from] Failure),
 }
 
 /// Cluster that has not reached a state.
 #[derive(Debug)]
 pub struct Unready {
-    pub error: HandleError,
+    pub failure: Failure,
     pub last: Option<StatusView>,
 }
 
-pub async fn observe(cluster: &ClusterHandle) -> Result<StatusView, HandleError> {
+pub async fn observe(cluster: &ClusterHandle) -> Result<StatusView, Failure> {
     if let Kind::ForeignEtcd(etcd) = &cluster.kind {
         let survey = etcd.survey().await?;
         let health = judge(&survey, etcd.tls.as_ref()).await;
@@ -101,7 +110,7 @@ pub async fn wait(
     match launch::wait_for(&supervisor, timeout, |it| launch::is_reached(until, it)).await {
         Ok(status) => Ok(StatusView::Reported(Box::new(status))),
         Err(error) => Err(WaitError::Unready(Box::new(Unready {
-            error: error.into(),
+            failure: error.into(),
             last: supervisor.status().await.ok().map(|it| StatusView::Reported(it.into())),
         }))),
     }
@@ -125,7 +134,7 @@ async fn wait_for_members(
                     why = Some(health.describe_problems());
                     last = Some(StatusView::Surveyed(survey, health));
                 }
-                Err(HandleError::Etcd(error))
+                Err(Failure { cause: Cause::EtcdCall(error), .. })
                     if error.kind != kvraft_etcd_client::Kind::Refused =>
                 {
                     why = Some(error.to_string());
@@ -139,6 +148,7 @@ async fn wait_for_members(
     if let Ok(polled) = tokio::time::timeout(timeout, poll).await {
         return polled;
     }
-    let error = HandleError::TimedOut { activity: Activity::Waiting(until), why };
-    Err(WaitError::Unready(Box::new(Unready { error, last })))
+    let why = why.map_or(String::new(), |why| format!(": {why}"));
+    let failure = Failure::no_quorum(format!("timed out {}{why}", Activity::Waiting(until)));
+    Err(WaitError::Unready(Box::new(Unready { failure, last })))
 }

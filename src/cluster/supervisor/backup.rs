@@ -41,6 +41,7 @@ use kvraft_config::{
     NodeDirectory, create_file, in_use, json_file, new_cluster_id,
 };
 use kvraft_consensus::SnapshotMetadata;
+use kvraft_failure::Failure;
 use kvraft_grpc::snapshot::{self, UnwrapError};
 use kvraft_hosts::enrolment::voters_at;
 use kvraft_hosts::generation::GenerationRecord;
@@ -77,6 +78,12 @@ pub enum BackupError {
     State(#[from] StateError),
     #[error(transparent)]
     Offline(#[from] OfflineError),
+}
+
+impl From<BackupError> for Failure {
+    fn from(error: BackupError) -> Failure {
+        Failure::failed(error.to_string())
+    }
 }
 
 fn io_error(what: &'static str, path: &Path) -> impl Fn(io::Error) -> BackupError {

@@ -23,6 +23,7 @@ use super::state::{Mode, StateError, StateFile};
 use kvraft_config::in_use::{self, CopiedInUse};
 use kvraft_config::{Address, ClusterDirectory, ConfigError, LayoutError};
 use kvraft_control::{ControlError, SupervisorClient};
+use kvraft_failure::Failure;
 use kvraft_process::spawn::{
     ProgramNotFound, detached, last_lines_from, open_stderr_file, program,
 };
@@ -115,6 +116,18 @@ pub enum LaunchError {
     Control(#[from] ControlError),
     #[error("cannot {what}: {source}")]
     Io { what: String, source: io::Error },
+}
+
+impl From<LaunchError> for Failure {
+    fn from(error: LaunchError) -> Failure {
+        match error {
+            LaunchError::Differs { .. } => Failure::usage(error.to_string()),
+            LaunchError::NotReady { .. } => Failure::no_quorum(error.to_string()),
+            LaunchError::Control(error) => error.into(),
+            LaunchError::Copied(error) => error.into(),
+            other => Failure::failed(other.to_string()),
+        }
+    }
 }
 
 fn failed(what: impl Into<String>) -> impl FnOnce(io::Error) -> LaunchError {

@@ -6,6 +6,7 @@ use tokio::time::{Instant, sleep};
 
 use kvraft_consensus::roster::{Absence, Change};
 use kvraft_control::{Action, ClusterStatus, ControlError, NodeState, State, SupervisorClient};
+use kvraft_failure::Failure;
 use kvraft_text::units::short_duration;
 use kvraft_types::NodeId;
 
@@ -14,16 +15,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Time allowed for a leader to transfer its leadership.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(5);
-
-#[derive(Debug, thiserror::Error)]
-pub enum RestartError {
-    #[error(transparent)]
-    Control(#[from] ControlError),
-    #[error("node {node} was not ready again after {}", short_duration(*timeout))]
-    NotReady { node: NodeId, timeout: Duration },
-    #[error("node {node} does not run again: {problem}")]
-    GivenUp { node: NodeId, problem: String },
-}
 
 /// Place of a member in work that goes member by member. Lower ranks come first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -68,7 +59,7 @@ pub async fn restart(
     node: NodeId,
     RestartOptions { timeout, yes }: RestartOptions,
     still_leads: impl Fn(ControlError),
-) -> Result<(), RestartError> {
+) -> Result<(), Failure> {
     // A transfer is abandoned after an election timeout. On a busy machine, it may need a second
     // attempt.
     for is_last in [false, true] {
@@ -92,7 +83,7 @@ pub async fn wait_until_ready(
     supervisor: &SupervisorClient,
     node: NodeId,
     timeout: Duration,
-) -> Result<(), RestartError> {
+) -> Result<(), Failure> {
     let deadline = Instant::now() + timeout;
     loop {
         let status = supervisor.status().await?;
@@ -101,10 +92,11 @@ pub async fn wait_until_ready(
         }
         if let Some(state) = status.node(node).filter(|it| it.state == State::CrashLooping) {
             let problem = state.problem.clone().unwrap_or_default();
-            return Err(RestartError::GivenUp { node, problem });
+            return Err(Failure::no_quorum(format!("node {node} does not run again: {problem}")));
         }
         if Instant::now() >= deadline {
-            return Err(RestartError::NotReady { node, timeout });
+            let why = format!("node {node} was not ready again after {}", short_duration(timeout));
+            return Err(Failure::no_quorum(why));
         }
         sleep(POLL_INTERVAL).await;
     }

@@ -7,8 +7,8 @@ use serde::Serialize;
 use tokio::io::{AsyncBufReadExt, BufReader};
 
 use crate::experiment::impact::{ClientImpact, other_violations};
+use crate::experiment::no_room;
 use crate::experiment::{Terminal, Wording};
-use crate::experiment::{no_room, trial_failure};
 use kvraft_chaos::NodeSelector;
 use kvraft_cli::Global;
 use kvraft_cli::common::interrupt::Interrupt;
@@ -122,12 +122,11 @@ async fn run(global: &Global, command: DrillCommand) -> CommandResult {
     let subject = choose_subject(&command, seed, global.cluster().engine())
         .map_err(|refusal| Failure::usage(refusal.to_string()))?;
     // Start a supervisor if none runs, and check that the cluster is healthy.
-    check_preconditions(&global.cluster().supervisor().await?).await.map_err(trial_failure)?;
+    check_preconditions(&global.cluster().supervisor().await?).await?;
     let supervisor = directory.supervisor_address();
-    let cluster =
-        RunningCluster::connect(&supervisor, global.login.get()?).await.map_err(trial_failure)?;
+    let cluster = RunningCluster::connect(&supervisor, global.login.get()?).await?;
     if let Subject::Disaster(disaster) = subject {
-        disaster.check(&cluster, Consent::of(&directory, command.yes)).map_err(trial_failure)?;
+        disaster.check(&cluster, Consent::of(&directory, command.yes))?;
     }
     let session = start_clients(global, &command, &directory, &cluster, subject, seed).await?;
     let DrillCommand { within, patience: timeout, yes, .. } = command;
@@ -174,7 +173,7 @@ async fn start_clients<'a>(
     } else {
         options.quota = cluster.guard_quota(options.workload.rate).await.map_err(no_room)?;
     }
-    let trial = Trial::start(cluster, options).await.map_err(trial_failure)?;
+    let trial = Trial::start(cluster, options).await?;
     Ok(Session { global, seed, subject, trial, output_files, interrupt })
 }
 

@@ -14,8 +14,8 @@ use kvraft_cli::common::interrupt::Interrupt;
 use kvraft_cli::common::temporary_cluster::TemporaryCluster;
 use kvraft_cli::failure::{Exit, Failure};
 use kvraft_control::ClusterStatus;
+use kvraft_trial::TrialVerdict;
 use kvraft_trial::quota::NoRoom;
-use kvraft_trial::{TrialError, TrialVerdict};
 
 pub use terminal::{Terminal, Wording};
 
@@ -51,15 +51,4 @@ pub fn exit_code(verdicts: &[TrialVerdict]) -> u8 {
 
 pub fn no_room(error: NoRoom) -> Failure {
     Failure::new(Exit::Undecided, error.to_string()).suggest("make room", Command::runbook("quota"))
-}
-
-pub fn trial_failure(error: TrialError) -> Failure {
-    match error {
-        TrialError::Control(error) => error.into(),
-        TrialError::Invalid(why) => Failure::usage(why),
-        TrialError::Denied { message, cause } => {
-            Failure { auth_error: cause, ..Failure::failed(message) }
-        }
-        TrialError::NotNow(_) | TrialError::Recording(_) => Failure::failed(error.to_string()),
-    }
 }

@@ -3,7 +3,6 @@
 use std::cell::RefCell;
 use std::time::Duration;
 
-use crate::experiment::trial_failure;
 use kvraft_advice::Command;
 use kvraft_cli::Global;
 use kvraft_cli::common::interrupt::Interrupt;
@@ -103,7 +102,7 @@ impl<'a> Terminal<'a> {
             }
             ExperimentError::Unchecked => self.unchecked(),
             ExperimentError::Overrun { .. } => self.overrun(&error),
-            ExperimentError::Trial(error) => trial_failure(error),
+            ExperimentError::Trial(failure) => failure,
             ExperimentError::Launch(error) => error.into(),
             error => self.failure.take().unwrap_or_else(|| Failure::failed(error.to_string())),
         })

@@ -126,7 +126,7 @@ async fn run(global: &Global, command: Upgrade) -> CommandResult {
     let status = global.cluster().status().await?;
     print(global, &rollout, &preconditions, &status, load.as_ref())?;
     match rollout.failure {
-        Some(error) => Err(error.into()),
+        Some(failure) => Err(failure),
         None if was_interrupted => Err(Failure::new(Exit::Interrupted, "interrupted")
             .next("run the command again to continue")),
         None => Ok(load.map_or(0, |load| exit_code(&[load.impact.verdict]))),

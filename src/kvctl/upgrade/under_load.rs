@@ -8,8 +8,8 @@ use tokio::time::Instant;
 
 use super::{describe, summarize};
 use crate::experiment::impact::{ClientImpact, other_violations};
+use crate::experiment::no_room;
 use crate::experiment::{Terminal, Wording};
-use crate::experiment::{no_room, trial_failure};
 use kvraft_cli::Global;
 use kvraft_cli::common::interrupt::Interrupt;
 use kvraft_cli::common::output_files::{OutputFileArgs, OutputFiles, runs_directory};
@@ -59,11 +59,10 @@ pub async fn run(
     let files = OutputFiles::choose(files, &runs_directory(&directory), seed)?;
     let mut options = TrialOptions::new(seed, drill::workload(), Some(files.create_files()?));
     let supervisor = directory.supervisor_address();
-    let cluster =
-        RunningCluster::connect(&supervisor, global.login.get()?).await.map_err(trial_failure)?;
+    let cluster = RunningCluster::connect(&supervisor, global.login.get()?).await?;
     let guarded = cluster.guard_quota(options.workload.rate).await;
     options.quota = guarded.map_err(|full| no_room(full).next("or add --no-load"))?;
-    let trial = Trial::start(&cluster, options).await.map_err(trial_failure)?;
+    let trial = Trial::start(&cluster, options).await?;
     let clock = trial.history_handle().clone();
     let faults = Restarts { rollout, clock, last: Instant::now(), records: Vec::new() };
     let wording = Wording {

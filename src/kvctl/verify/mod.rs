@@ -21,8 +21,8 @@ use self::faults::{Remote, Target};
 use self::new_cluster::NewCluster;
 use crate::check::{CheckResult, render as checked};
 use crate::experiment::accept::AcceptArgs;
+use crate::experiment::no_room;
 use crate::experiment::{Terminal, Wording, exit_code, on_new_cluster, start};
-use crate::experiment::{no_room, trial_failure};
 use kvraft_chaos::FaultKind;
 use kvraft_checker::judge;
 use kvraft_cli::Global;
@@ -51,7 +51,7 @@ use kvraft_trial::experiment::{End, Experiment};
 use kvraft_trial::nemesis::random_faults::{RandomFaultOptions, RandomFaults, Selection};
 use kvraft_trial::users::{LOGIN_FILE, UserTrial};
 use kvraft_trial::workload::with_default;
-use kvraft_trial::{Trial, TrialError, TrialOptions, Workload, WorkloadKind, WorkloadReads};
+use kvraft_trial::{Trial, TrialOptions, Workload, WorkloadKind, WorkloadReads};
 use kvraft_types::Random;
 
 /// Inject random faults while clients use the cluster, and verify its guarantees
@@ -357,7 +357,7 @@ async fn run(global: &Global, command: Verify) -> CommandResult {
     }
     let directory = global.cluster().directory()?;
     let running = global.cluster().supervisor().await;
-    running.map_err(|error| Failure::from(error).next(USE_TEMPORARY_CLUSTER))?;
+    running.map_err(|failure| failure.next(USE_TEMPORARY_CLUSTER))?;
     let watchdog =
         SupervisorWatchdog { directory: &directory, start_options: StartOptions::default() };
     let runs = output_files::runs_directory(&directory);
@@ -418,7 +418,7 @@ async fn verify(
     let fault_options =
         RandomFaultOptions { seed, selection, duration: command.duration, yes: command.yes };
     let observed = async {
-        let explain = async |error: TrialError| health::explain(global, trial_failure(error)).await;
+        let explain = async |failure| health::explain(global, failure).await;
         let cluster = match RunningCluster::connect(&address, login).await {
             Ok(cluster) => cluster,
             Err(error) => return Err(explain(error).await),
@@ -466,7 +466,7 @@ async fn start_users(
     let operator = global.login.get()?;
     let recovery = directory.path().join(LOGIN_FILE);
     let _progress = Progress::spinner("setting up users");
-    UserTrial::start(status, operator, &recovery, seed).await.map_err(trial_failure)
+    UserTrial::start(status, operator, &recovery, seed).await
 }
 
 /// Converts the verdict into the form that the supervisor expects. Its violations raise an alert,

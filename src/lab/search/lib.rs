@@ -69,7 +69,7 @@ pub use operator::add as add_operator;
 pub use options::SearchOptions;
 pub use plan::PlannedKind;
 pub use planner::Coverage;
-pub use preparation::{PreparationError, TestProgram, Variables};
+pub use preparation::{TestProgram, Variables};
 pub use questions::Advice;
 pub use record::{Ending, Outcome, RunRecord};
 pub use report::Report;

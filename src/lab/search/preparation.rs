@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use crate::endpoint_variable::EndpointVariable;
 use crate::program::Program;
-use crate::record::Ending;
 use crate::run::Application;
 use crate::runner::RunRequest;
 use kvraft_control::relay::Recording;
-use kvraft_control::{ControlError, SupervisorClient, named_clients};
+use kvraft_control::{SupervisorClient, named_clients};
+use kvraft_failure::Failure;
 use kvraft_kube_apiserver::ApiServer;
 use kvraft_suite::{GoTests, Invocation, REDIRECT_VARIABLE, Selection, Suite};
 
@@ -51,27 +51,6 @@ pub struct TestProgram {
     pub show_silence: fn(Duration, &[String]),
 }
 
-#[derive(Debug, thiserror::Error)]
-pub enum PreparationError {
-    /// A client cannot have its fixed ports.
-    #[error(transparent)]
-    FixedPort(ControlError),
-    #[error(transparent)]
-    Control(ControlError),
-    #[error("cannot prepare the command: {0}")]
-    Command(io::Error),
-    #[error("cannot run --setup: {0}")]
-    SetupNotRun(io::Error),
-    #[error("--setup {ending}")]
-    SetupFailed { ending: Ending, last_lines: Vec<String> },
-    #[error("cannot compile the tests: the command {ending}")]
-    NotCompiled { ending: Ending, last_lines: Vec<String> },
-    #[error("the command has compiled no tests with `go test`")]
-    NoGoTests,
-    #[error("--redirect-client has found no client of etcd that it can redirect")]
-    NotRedirected,
-}
-
 impl TestProgram {
     /// Returns the names of the services, and then that of the command's client.
     pub fn users(&self) -> Vec<&str> {
@@ -81,27 +60,32 @@ impl TestProgram {
 
     /// Lets the command compile Go's tests, which from then on run without it. Returns the names of
     /// their packages, and warns of those without a hook.
-    pub async fn compile_go(&mut self, warn: fn(&[&str])) -> Result<Vec<String>, PreparationError> {
+    pub async fn compile_go(&mut self, warn: fn(&[&str])) -> Result<Vec<String>, Failure> {
         let names = Vec::from_iter(self.endpoint_variables.iter().map(|it| it.name.as_str()));
         let path = path_with_kvctl().unwrap_or_default();
-        let mut tests =
-            GoTests::new(path, &names, self.redirects_client).map_err(PreparationError::Command)?;
+        let mut tests = GoTests::new(path, &names, self.redirects_client).map_err(unprepared)?;
         let compiler =
             Program { words: self.suite.command.clone(), variables: tests.variables.clone() };
-        let run = compiler.run(COMPILE_TIMEOUT).await.map_err(PreparationError::Command)?;
+        let run = compiler.run(COMPILE_TIMEOUT).await.map_err(unprepared)?;
         if run.exit_code != Some(0) {
             let mut last_lines = run.last_lines(None, usize::MAX);
             // Go prints one of these for each package without an error.
             last_lines.retain(|line| !line.starts_with("ok  ") && !line.starts_with("?  "));
             last_lines.drain(..last_lines.len().saturating_sub(COMPILER_LINES));
-            return Err(PreparationError::NotCompiled { ending: run.ending(), last_lines });
+            let why = format!("cannot compile the tests: the command {}", run.ending());
+            return Err(Failure { log: last_lines.join("\n"), ..Failure::failed(why) });
         }
-        let packages = tests.collect().map_err(PreparationError::Command)?;
+        let packages = tests.collect().map_err(unprepared)?;
         if packages.is_empty() {
-            return Err(PreparationError::NoGoTests);
+            return Err(Failure::failed("the command has compiled no tests with `go test`")
+                .next("use `go test ./...`, also for Ginkgo, without -c or -exec")
+                .next("a script around it must find `go` on the PATH, or pass GOFLAGS on"));
         }
         if self.redirects_client && !tests.is_redirected() {
-            return Err(PreparationError::NotRedirected);
+            let why = "--redirect-client has found no client of etcd that it can redirect";
+            return Err(Failure::failed(why)
+                .next("it needs etcd's clientv3, from 3.3 on, in the program of the tests")
+                .next("call the `go` on the PATH, without -toolexec or -gcflags=all=…"));
         }
         warn(&tests.without_hook());
         self.suite.selection = Selection::Go(tests);
@@ -113,17 +97,17 @@ impl TestProgram {
     ///
     /// `cluster_variables` returns the variables with which a process finds the cluster, through
     /// the name and the ports of a client if it has one. `directory` belongs to this run alone.
-    pub async fn prepare<E: From<PreparationError>>(
+    pub async fn prepare(
         &self,
         supervisor: &SupervisorClient,
         server: Option<&ApiServer>,
         request: &RunRequest,
         directory: &Path,
-        cluster_variables: impl Fn(Option<(&str, &[SocketAddr])>) -> Result<Variables, E>,
-    ) -> Result<Application, E> {
+        cluster_variables: impl Fn(Option<(&str, &[SocketAddr])>) -> Result<Variables, Failure>,
+    ) -> Result<Application, Failure> {
         for (client, port) in &self.fixed_ports {
             let added = named_clients::add_at(supervisor, client, *port).await;
-            added.map_err(PreparationError::FixedPort)?;
+            added.map_err(|error| Failure::from(error).with_context("--client-port"))?;
         }
         let program = |name: &str, ports: Option<&[SocketAddr]>, words: Vec<OsString>| {
             let mut variables = cluster_variables(ports.map(|ports| (name, ports)))?;
@@ -141,25 +125,22 @@ impl TestProgram {
             if ports.is_some() && !self.endpoint_variables.is_empty() {
                 variables.retain(|(name, _)| *name != "ETCDCTL_ENDPOINTS");
             }
-            Ok::<_, E>(Program::new(words).with(variables).with(own))
+            Ok::<_, Failure>(Program::new(words).with(variables).with(own))
         };
         if let Some(setup) = &self.setup {
             run_setup(&program(&self.client, None, in_shell(setup))?).await?;
         }
 
-        named_clients::record(supervisor, self.recording)
-            .await
-            .map_err(PreparationError::Control)?;
+        named_clients::record(supervisor, self.recording).await?;
         let tested = async |name: &str, words| {
             if server.is_some() {
                 return program(name, None, words);
             }
-            let ports = named_clients::add(supervisor, name).await;
-            program(name, Some(&ports.map_err(PreparationError::Control)?), words)
+            let ports = named_clients::add(supervisor, name).await?;
+            program(name, Some(&ports), words)
         };
         let invocation = self.suite.invocation(request.test.as_ref(), directory);
-        let Invocation { words, variables, results, hook } =
-            invocation.map_err(PreparationError::Command)?;
+        let Invocation { words, variables, results, hook } = invocation.map_err(unprepared)?;
         let command = tested(&self.client, words).await?;
         let final_check = self.final_check.as_deref().map(in_shell);
         let final_check = final_check.map(|words| Program { words, ..command.clone() });
@@ -180,17 +161,22 @@ impl TestProgram {
     }
 }
 
+fn unprepared(error: io::Error) -> Failure {
+    Failure::failed(format!("cannot prepare the command: {error}"))
+}
+
 fn in_shell(command: &str) -> Vec<OsString> {
     vec!["sh".into(), "-c".into(), command.into()]
 }
 
-async fn run_setup(setup: &Program) -> Result<(), PreparationError> {
-    let run = setup.run(FIRST_TIMEOUT).await.map_err(PreparationError::SetupNotRun)?;
+async fn run_setup(setup: &Program) -> Result<(), Failure> {
+    let run = setup.run(FIRST_TIMEOUT).await;
+    let run = run.map_err(|error| Failure::failed(format!("cannot run --setup: {error}")))?;
     if run.exit_code == Some(0) {
         return Ok(());
     }
-    let last_lines = run.last_lines(None, SETUP_LINES);
-    Err(PreparationError::SetupFailed { ending: run.ending(), last_lines })
+    let log = run.last_lines(None, SETUP_LINES).join("\n");
+    Err(Failure { log, ..Failure::failed(format!("--setup {}", run.ending())) })
 }
 
 /// Lets the command call kvctl even if that is not installed.

@@ -30,6 +30,7 @@ use kvraft_control::call_record::{CallRecord, MAX_RECORDING_BYTES, unix_micros};
 use kvraft_control::relay::calls_file;
 use kvraft_control::{SupervisorClient, named_clients};
 use kvraft_etcd_client::{Client, Options};
+use kvraft_failure::Failure;
 use kvraft_kube_apiserver::CLIENT;
 use kvraft_scenario::Scenario;
 use kvraft_scenario::action::StepAction;
@@ -43,7 +44,7 @@ use kvraft_trial::experiment::{
 use kvraft_trial::program_link::ProgramLink;
 use kvraft_trial::scenario_faults::ScenarioFaults;
 use kvraft_trial::scenario_runner::TimedMessage;
-use kvraft_trial::{HistoryHandle, InjectedFault, LiveScenarioRunner, TrialError};
+use kvraft_trial::{HistoryHandle, InjectedFault, LiveScenarioRunner};
 use kvraft_types::Revision;
 
 /// Time without a call after which a run without faults shows its output.
@@ -119,7 +120,7 @@ pub async fn run(
     let endpoints = cluster.status.nodes.iter().filter_map(|node| Some(node.grpc?.to_string()));
     let store = Client::with_tls(endpoints, Options::default(), cluster.credentials.tls.as_ref());
     let login = operator::login(directory);
-    let store = store.map_err(TrialError::NotNow)?.with_login(login.clone());
+    let store = store.map_err(Failure::failed)?.with_login(login.clone());
     // The writes of an API server's start, and of the setup, are no part of the run.
     let first_revision = if application.uses_kubernetes {
         store_changes::next_revision(&store).await.map_err(io::Error::other)?

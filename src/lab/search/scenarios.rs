@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use crate::plan::PlannedKind;
+use kvraft_failure::Failure;
 use kvraft_scenario::action::StepAction;
 use kvraft_scenario::program::ServiceFaultKind;
 use kvraft_scenario::trigger::Condition;
@@ -18,6 +19,12 @@ const LONGEST: Duration = Duration::from_secs(3600);
 #[derive(Debug, thiserror::Error)]
 #[error("{}", Vec::from_iter(.0.iter().map(|mistake| mistake.what.as_str())).join("; "))]
 pub struct InvalidScenario(Vec<Diagnostic>);
+
+impl From<InvalidScenario> for Failure {
+    fn from(error: InvalidScenario) -> Failure {
+        Failure::failed(format!("a plan is invalid: {error}"))
+    }
+}
 
 /// Returns a scenario without steps that lasts as long as any can.
 pub fn empty_scenario(nodes: u32) -> Scenario {

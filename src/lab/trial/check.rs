@@ -3,7 +3,6 @@
 use serde::Serialize;
 
 use kvraft_control::ControlError;
-use kvraft_kv::auth::AuthError;
 use kvraft_scenario::ExpectationResult;
 use kvraft_supervisor::launch::LaunchError;
 
@@ -58,22 +57,4 @@ impl From<LaunchError> for Unmet {
             error => Unmet::Broken(error.to_string()),
         }
     }
-}
-
-/// Reason why there is no record.
-#[derive(Debug, thiserror::Error)]
-pub enum TrialError {
-    #[error(transparent)]
-    Control(#[from] ControlError),
-    /// The workload is invalid.
-    #[error("{0}")]
-    Invalid(String),
-    /// The current state of the cluster does not allow a trial.
-    #[error("{0}")]
-    NotNow(String),
-    /// The cluster does not let the trial's clients in.
-    #[error("{message}")]
-    Denied { message: String, cause: Option<AuthError> },
-    #[error("there is nothing to check: {0}")]
-    Recording(String),
 }

@@ -3,13 +3,13 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::check::TrialError;
 use super::node_endpoints::NodeEndpoints;
 use kvraft_client::{ClientError, Consistency, Range};
 use kvraft_config::{Address, ClusterDirectory, HostPort, PeerEndpoint};
 use kvraft_control::ClusterStatus;
 use kvraft_engine::{Driver, Kvraft, driver_of};
 use kvraft_etcd_client::{Client, Kind, Options};
+use kvraft_failure::Failure;
 use kvraft_net::login::Login;
 use kvraft_net::tls::{Credentials, cluster_credentials};
 use kvraft_protocol::KeyValueClient;
@@ -34,10 +34,7 @@ pub struct ClientCredentials {
 
 impl ClientCredentials {
     /// Returns the cluster's own certificate, if it uses TLS, together with `login`.
-    pub fn of(
-        status: &ClusterStatus,
-        login: Option<Login>,
-    ) -> Result<ClientCredentials, TrialError> {
+    pub fn of(status: &ClusterStatus, login: Option<Login>) -> Result<ClientCredentials, Failure> {
         let directory = ClusterDirectory::at(&status.directory).ok();
         let remote = directory.as_ref().and_then(ClientAccess::read);
         let tls = match &remote {
@@ -48,7 +45,7 @@ impl ClientCredentials {
         Ok(ClientCredentials {
             cluster: Some(status.cluster),
             remote: directory.filter(|_| remote.is_some() || !has_native_api),
-            tls: tls.map_err(|error| TrialError::NotNow(error.to_string()))?,
+            tls: tls.map_err(|error| Failure::failed(error.to_string()))?,
             login,
             witnesses: match status.consensus().capabilities().signatures {
                 true => status.nodes.iter().map(|node| node.client.clone()).collect(),
@@ -79,10 +76,9 @@ impl ClientCredentials {
 
     /// Fails if the cluster denies these clients the keys of `prefix`. A trial would then consist
     /// of refusals, and prove nothing.
-    pub async fn test(&self, nodes: &[NodeEndpoints], prefix: &str) -> Result<(), TrialError> {
-        let denied = |why: &str, cause| TrialError::Denied {
-            message: format!("cannot read {prefix}: {why}"),
-            cause,
+    pub async fn test(&self, nodes: &[NodeEndpoints], prefix: &str) -> Result<(), Failure> {
+        let denied = |why: &str, cause| {
+            Failure::failed(format!("cannot read {prefix}: {why}")).denied_by(cause)
         };
         if !self.engine().has_native_api() {
             let endpoints = nodes.iter().filter_map(|node| Some(node.grpc?.to_string()));

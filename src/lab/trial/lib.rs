@@ -112,7 +112,6 @@ pub mod workload;
 mod tests;
 
 pub use check::TrialCheck;
-pub use check::TrialError;
 pub use history_handle::HistoryHandle;
 pub use injected_fault::InjectedFault;
 pub use leader_monitor::{LeaderMonitor, Leadership};

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use tokio::task::JoinSet;
 
-use super::check::{TrialCheck, TrialError};
+use super::check::TrialCheck;
 use super::connector::Connector;
 use super::experiment::cluster::RunningCluster;
 use super::experiment::{ExperimentError, FaultLog, Load, STAGE_LIMIT};
@@ -28,6 +28,7 @@ use super::verdict::{self, ClusterDescription, TrialRecording};
 use super::workload::Workload;
 use kvraft_checker::history::message::{Id, Note};
 use kvraft_config::Address;
+use kvraft_failure::Failure;
 use kvraft_types::NodeId;
 
 /// Average time that the final checks may take for each key. Slow links may outlast the run.
@@ -142,15 +143,15 @@ impl Trial {
     pub async fn start(
         cluster: &RunningCluster,
         mut options: TrialOptions,
-    ) -> Result<Trial, TrialError> {
+    ) -> Result<Trial, Failure> {
         let RunningCluster { supervisor, status, nodes, credentials } = cluster;
-        options.workload.validate().map_err(|why| TrialError::Invalid(why.to_string()))?;
+        options.workload.validate().map_err(|why| Failure::usage(why.to_string()))?;
         if let Some(endpoints) = nodes.iter().find(|endpoints| endpoints.grpc.is_none())
             && let Some(kind) = options.workload.kinds.iter().find(|kind| kind.needs_etcd_api())
         {
             let node = endpoints.node;
             let why = format!("node {node} does not serve etcd's API, which workload {kind} needs");
-            return Err(TrialError::NotNow(why));
+            return Err(Failure::failed(why));
         }
         credentials.test(nodes, options.prefix).await?;
         let history_handle = options.start_history(nodes);
@@ -215,7 +216,7 @@ impl Trial {
 
     /// Waits until the cluster has recovered, stops the clients, reads every key through every
     /// node, and compares the replicas. The faults must have ended.
-    pub async fn finish(self, mut faults: FaultLog) -> Result<TrialRecording, TrialError> {
+    pub async fn finish(self, mut faults: FaultLog) -> Result<TrialRecording, Failure> {
         let Trial {
             options,
             target,
@@ -268,7 +269,8 @@ impl Trial {
         exposure::review(&mut faults.injected, &disturbances);
         let disruptions = monitor.disruptions();
         let installed = disruptions.totals(&[]).snapshots_installed;
-        let has_ended = || TrialError::Recording("the recording has already ended".to_owned());
+        let has_ended =
+            || Failure::failed("there is nothing to check: the recording has already ended");
         let recording = history_handle.finish().ok_or_else(has_ended)?;
         let mut checks = Vec::from_iter(faults.healing);
         checks.extend(final_checks);

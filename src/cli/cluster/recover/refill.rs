@@ -6,10 +6,9 @@ use super::{ClusterRecoverOutput, Recover};
 use crate::Global;
 use crate::common::health;
 use crate::failure::CommandResult;
-use crate::failure::maintenance::finish_recovery;
 use crate::output::{self, Format, format_ids};
 use kvraft_diagnosis::Diagnosis;
-use kvraft_handle::recovery::Refill;
+use kvraft_handle::recovery::{Refill, finish_recovery};
 use kvraft_supervisor::recover::{RecoveryPlan, RecoveryResult};
 use kvraft_types::NodeId;
 

@@ -26,9 +26,8 @@ use crate::output::{self, Format};
 use kvraft_backup_file::{OlderBackups, may_replace, read_passphrase};
 use kvraft_control::SnapshotDescription;
 use kvraft_diagnosis::Diagnosis;
-use kvraft_handle::backup::{Backup, BackupRequest, Fetched};
-use kvraft_handle::error::SaveError;
-use kvraft_handle::error::SupervisorView;
+use kvraft_handle::SupervisorView;
+use kvraft_handle::backup::{Backup, BackupRequest, Fetched, unwritable};
 use kvraft_types::{LogIndex, NodeId, Revision, Term};
 
 /// Longer than an ordinary election.
@@ -208,10 +207,10 @@ async fn save(
         Some(file) => file.as_file().try_clone(),
         None => io::stdout().as_fd().try_clone_to_owned().map(File::from),
     };
-    let sink = sink.map_err(SaveError::Unwritable)?;
+    let sink = sink.map_err(unwritable)?;
     let Fetched { node, revision, snapshot } = backup.write(&sink, passphrase).await?;
     if let Some(file) = file {
-        sink.sync_all().map_err(SaveError::Unwritable)?;
+        sink.sync_all().map_err(unwritable)?;
         check_replacement(&file, &command.file, passphrase)?;
         persist(file, &command.file, command.force)?;
     }

@@ -4,10 +4,10 @@ use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use super::{Destination, Fetched};
-use crate::error::SaveError;
-use crate::{Activity, ClusterHandle, HandleError, background};
+use super::{Destination, Fetched, unwritable};
+use crate::{Activity, ClusterHandle, background};
 use kvraft_control::{SnapshotDescription, SupervisorClient};
+use kvraft_failure::Failure;
 use kvraft_node_files::DataDirectory;
 use kvraft_storage::Identity;
 use kvraft_supervisor::backup::from_log::{LogState, node_ahead_of};
@@ -18,7 +18,7 @@ pub async fn find_newer(
     cluster: &ClusterHandle,
     supervisor: &SupervisorClient,
     node: NodeId,
-) -> Result<Option<PathBuf>, HandleError> {
+) -> Result<Option<PathBuf>, Failure> {
     let status = supervisor.status().await?;
     let directory = cluster.directory()?;
     let identity = Identity { cluster: status.cluster, node };
@@ -35,22 +35,28 @@ pub async fn fetch(
     cluster: &ClusterHandle,
     directory: &Path,
     destination: Destination<'_>,
-) -> Result<Fetched, HandleError> {
+) -> Result<Fetched, Failure> {
     let data = DataDirectory::at(directory)?;
-    let identity = data.identity()?.ok_or_else(|| SaveError::NoLog(directory.to_owned()))?;
+    let identity = data.identity()?.ok_or_else(|| {
+        Failure::failed(format!("{} has no log", directory.display()))
+            .next("run this on a survivor")
+    })?;
     let mut builder = tempfile::Builder::new();
     builder.prefix("kvctl-").permissions(Permissions::from_mode(0o700));
-    let scratch = builder.tempdir().map_err(SaveError::Scratch)?;
+    let scratch = builder.tempdir().map_err(|error| {
+        Failure::failed(format!("cannot create a directory for a copy of the log: {error}"))
+            .next("name another place in TMPDIR")
+    })?;
     let copy = scratch.path().to_owned();
     let read = move || LogState::read(&data.log(), identity, &copy);
     let state = background::run(cluster, Activity::ReadingLog, read).await?;
-    let state = state.map_err(|source| SaveError::UnusableLog {
-        directory: directory.to_owned(),
-        source: Box::new(source),
+    let state = state.map_err(|error| {
+        Failure::failed(format!("cannot use the log in {}: {error}", directory.display()))
+            .next("if its node is busy, stop it first; if the log is damaged, use another node")
     })?;
     let mut sink = destination.open()?;
-    let bytes = state.encode(|bytes| sink.push(&bytes)).map_err(SaveError::Unwritable)?;
-    sink.finish().map_err(SaveError::Unwritable)?;
+    let bytes = state.encode(|bytes| sink.push(&bytes)).map_err(unwritable)?;
+    sink.finish().map_err(unwritable)?;
     let snapshot = SnapshotDescription { index: state.mark.index, term: state.mark.term, bytes };
     Ok(Fetched { node: identity.node, revision: state.machine.revision(), snapshot })
 }

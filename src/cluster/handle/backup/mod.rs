@@ -13,15 +13,18 @@ mod from_log;
 mod native;
 
 use std::fs::File;
+use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::error::SaveError;
 use super::etcd_cluster::EtcdCluster;
-use super::{ClusterHandle, HandleError, Kind, local_etcd};
+use super::{ClusterHandle, Kind, local_etcd};
 use kvraft_backup_cipher::Sink;
 use kvraft_control::SnapshotDescription;
+use kvraft_failure::{Exit, Failure};
 use kvraft_types::{NodeId, Revision};
+
+const SAVE_SURVIVOR: &str = "to save what a survivor has, even if it is behind, add --stale";
 
 pub struct BackupRequest {
     /// Node that takes the snapshot. `None` prefers the leader.
@@ -71,8 +74,8 @@ struct Destination<'a> {
 }
 
 impl<'a> Destination<'a> {
-    fn open(self) -> Result<Sink<'a>, SaveError> {
-        Sink::new(self.file, self.passphrase).map_err(SaveError::Unwritable)
+    fn open(self) -> Result<Sink<'a>, Failure> {
+        Sink::new(self.file, self.passphrase).map_err(unwritable)
     }
 }
 
@@ -80,7 +83,7 @@ impl<'a> Backup<'a> {
     pub(crate) async fn prepare(
         cluster: &'a ClusterHandle,
         mut request: BackupRequest,
-    ) -> Result<Backup<'a>, HandleError> {
+    ) -> Result<Backup<'a>, Failure> {
         let origin = match &cluster.kind {
             Kind::Direct | Kind::Attached(_) => Origin::Native,
             Kind::LocalEtcd => {
@@ -100,7 +103,9 @@ impl<'a> Backup<'a> {
             }
         };
         if request.must_name_cluster && !matches!(origin, Origin::Native) {
-            return Err(SaveError::Anonymous.into());
+            return Err(Failure::needs_kvraft("a backup with --keep").next(
+                "etcd's snapshots do not name their cluster, so delete older ones yourself",
+            ));
         }
         Ok(Backup { cluster, request, origin })
     }
@@ -110,11 +115,7 @@ impl<'a> Backup<'a> {
     }
 
     /// Takes the snapshot, and writes it to `file` in the format of its engine.
-    pub async fn write(
-        &self,
-        file: &File,
-        passphrase: Option<&str>,
-    ) -> Result<Fetched, HandleError> {
+    pub async fn write(&self, file: &File, passphrase: Option<&str>) -> Result<Fetched, Failure> {
         let Backup { cluster, request, origin } = self;
         let destination = Destination { file, passphrase };
         if let Some(directory) = &request.data {
@@ -127,4 +128,14 @@ impl<'a> Backup<'a> {
         };
         etcd::fetch(cluster, etcd, request, destination).await
     }
+}
+
+/// Creates the failure for an error of the file that gets the snapshot.
+pub fn unwritable(error: io::Error) -> Failure {
+    Failure::failed(format!("cannot write the snapshot: {error}"))
+}
+
+/// Adds `hint` if the failure is a missing quorum.
+fn without_quorum(failure: Failure, hint: &str) -> Failure {
+    if failure.exit == Exit::NoQuorum { failure.next(hint) } else { failure }
 }

@@ -6,15 +6,18 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::{BackupRequest, Destination, Fetched, from_log};
-use crate::error::SaveError;
-use crate::{Activity, ClusterHandle, HandleError, Selection};
+use super::{
+    BackupRequest, Destination, Fetched, SAVE_SURVIVOR, from_log, unwritable, without_quorum,
+};
+use crate::{Activity, ClusterHandle};
+use kvraft_advice::Command;
 use kvraft_client::Options;
 use kvraft_config::Home;
 use kvraft_control::{
     ClusterStatus, ControlError, NodeClient, NodeState, NodeStatus, SnapshotDescription, State,
     SupervisorClient,
 };
+use kvraft_failure::Failure;
 use kvraft_kv::Query;
 use kvraft_protocol::{AdminRequest, AdminResult, Consistency};
 use kvraft_storage::snapshot_format::{Item, SnapshotEncoder};
@@ -32,14 +35,14 @@ pub async fn fetch(
     cluster: &ClusterHandle,
     request: &BackupRequest,
     destination: Destination<'_>,
-) -> Result<Fetched, HandleError> {
+) -> Result<Fetched, Failure> {
     let is_stale = request.is_stale;
     let deadline = Instant::now() + request.timeout;
     let progress = cluster.operator.begin(Activity::ReadingRevision);
     let mut newest = None;
     if !is_stale {
         let read = newest_revision(cluster, request.timeout).await;
-        newest = Some(read.map_err(|error| SaveError::Revision(Box::new(error)))?);
+        newest = Some(read.map_err(|error| without_quorum(error, SAVE_SURVIVOR))?);
     }
     progress.continue_with(Activity::WaitingForRevision);
     let supervisor = cluster.supervisor().await?;
@@ -66,10 +69,17 @@ pub async fn fetch(
     match client.order(&AdminRequest::TakeSnapshot, left).await {
         Ok(AdminResult::Done(_)) => {}
         Ok(AdminResult::Refused { message, .. }) => {
-            return Err(SaveError::Refused { node, message }.into());
+            return Err(Failure::failed(format!("node {node}: {message}")));
         }
-        Ok(AdminResult::Unknown(why)) => return Err(SaveError::NotTaken { node, why }.into()),
-        Err(error) if is_stale => return Err(SaveError::StaleOrder(error).into()),
+        Ok(AdminResult::Unknown(why)) => {
+            return Err(Failure::no_quorum(format!("node {node} has not taken a snapshot: {why}")));
+        }
+        Err(error) if is_stale => {
+            return Err(Failure::from(error).suggest(
+                "a node that has had no leader since its start gives no backup; on its host, run",
+                Command::kvctl("snapshot save FILE --data DIR"),
+            ));
+        }
         Err(error) => return Err(error.into()),
     }
     drop(progress);
@@ -90,11 +100,8 @@ fn local_directory(cluster: &ClusterHandle) -> Option<PathBuf> {
 }
 
 /// Reads the revision that the file must contain.
-async fn newest_revision(
-    cluster: &ClusterHandle,
-    timeout: Duration,
-) -> Result<Revision, HandleError> {
-    let mut selection = Selection::clone(&cluster.selection);
+async fn newest_revision(cluster: &ClusterHandle, timeout: Duration) -> Result<Revision, Failure> {
+    let mut selection = cluster.selection.clone();
     if cluster.attachment().is_none() {
         // Sockets in KVRAFT_ENDPOINTS may belong to another cluster than the supervisor does.
         selection.endpoints.clear();
@@ -115,11 +122,11 @@ async fn wait_for_revision(
     wanted: Option<NodeId>,
     revision: Option<Revision>,
     deadline: Instant,
-) -> Result<(NodeState, NodeStatus), HandleError> {
+) -> Result<(NodeState, NodeStatus), Failure> {
     loop {
         let status = supervisor.status().await?;
         if let Some(wanted) = wanted.filter(|wanted| status.node(*wanted).is_none()) {
-            return Err(HandleError::NoSuchNode(wanted));
+            return Err(Failure::usage(format!("there is no node {wanted}")));
         }
         // The leader may be out of reach, as through a tunnel to one node.
         let running = status.nodes.iter().filter(|node| node.state == State::Running);
@@ -138,9 +145,11 @@ async fn wait_for_revision(
             return Ok((node.clone(), fresh));
         }
         if Instant::now() >= deadline {
+            let node = wanted.map_or("a node".to_owned(), |node| format!("node {node}"));
+            let late = |what| Failure::no_quorum(format!("timed out waiting for {node} to {what}"));
             return Err(match revision {
-                Some(_) => SaveError::NotApplied(wanted).into(),
-                None => SaveError::NoAnswer(wanted).into(),
+                Some(_) => late("apply all acknowledged writes").next(SAVE_SURVIVOR),
+                None => late("answer").next("to save the log of a stopped node, use --data DIR"),
             });
         }
         sleep(POLL_INTERVAL).await;
@@ -166,13 +175,20 @@ async fn copy(
     status: &NodeStatus,
     identity: ClusterId,
     destination: Destination<'_>,
-) -> Result<SnapshotDescription, HandleError> {
+) -> Result<SnapshotDescription, Failure> {
     let (snapshot, facts) = client.open_snapshot().await?;
     if facts.index < status.applied_index {
-        return Err(SaveError::Outdated { ends: facts.index, needed: status.applied_index }.into());
+        let why = format!(
+            "the snapshot ends at entry {}, but must include entry {}",
+            facts.index, status.applied_index
+        );
+        return Err(Failure::failed(why).next("try again"));
     }
     let progress = cluster.operator.begin(Activity::Copying { bytes: Some(facts.bytes) });
-    let damaged = |what| SaveError::Damaged { node: status.node, what };
+    let damaged = |what: String| {
+        Failure::failed(format!("the snapshot of node {} is damaged: {what}", status.node))
+            .next("save another node's snapshot with --node")
+    };
     let mut sink = destination.open()?;
     let mut check = SnapshotVerifier::default();
     let mut encoder = None;
@@ -180,7 +196,7 @@ async fn copy(
     while offset < facts.bytes {
         let chunk = snapshot.read(offset).await?;
         if chunk.is_empty() {
-            return Err(damaged(format!("it ends after {offset} bytes")).into());
+            return Err(damaged(format!("it ends after {offset} bytes")));
         }
         let mut encoded = Vec::new();
         let mut encode = |item| {
@@ -195,12 +211,12 @@ async fn copy(
             Ok(())
         };
         check.push(&chunk, &mut encode).map_err(damaged)?;
-        encoded.iter().try_for_each(|bytes| sink.push(bytes)).map_err(SaveError::Unwritable)?;
+        encoded.iter().try_for_each(|bytes| sink.push(bytes)).map_err(unwritable)?;
         offset += chunk.len() as u64;
         progress.copied(offset);
     }
     check.finish().map_err(damaged)?;
-    encoder.iter_mut().try_for_each(|it| sink.push(&it.end())).map_err(SaveError::Unwritable)?;
-    sink.finish().map_err(SaveError::Unwritable)?;
+    encoder.iter_mut().try_for_each(|it| sink.push(&it.end())).map_err(unwritable)?;
+    sink.finish().map_err(unwritable)?;
     Ok(facts)
 }

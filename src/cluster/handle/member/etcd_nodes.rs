@@ -1,17 +1,18 @@
 //! The members of an etcd under the supervisor, and the nodes that run them.
 
-use crate::{ClusterHandle, HandleError, local_etcd};
+use crate::{ClusterHandle, local_etcd};
 use kvraft_config::etcd::peer_url;
 use kvraft_config::{Address, NodeConfig};
 use kvraft_control::SupervisorClient;
 use kvraft_etcd_client::pb;
+use kvraft_failure::Failure;
 use kvraft_types::NodeId;
 
 /// Returns the members as etcd lists them. A follower may not know the latest one yet.
 pub async fn members(
     cluster: &ClusterHandle,
     supervisor: &SupervisorClient,
-) -> Result<Vec<pb::Member>, HandleError> {
+) -> Result<Vec<pb::Member>, Failure> {
     let leader = supervisor.status().await?.leader;
     let client = local_etcd::client(cluster, leader)?.with_login(cluster.login()?);
     Ok(client.member_list(false).await?)

@@ -5,16 +5,17 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::{Addition, Change, MemberName, Removal};
-use crate::error::MemberError;
+use super::{Addition, Change, MemberName, Removal, failed_transfer, lacks_quorum};
 use crate::etcd_cluster::{self, EtcdCluster, voter, with_timeout};
-use crate::{Activity, ClusterHandle, HandleError, Notice};
+use crate::{Activity, ClusterHandle};
+use kvraft_advice::Command;
 use kvraft_consensus::FaultModel;
 use kvraft_consensus::roster::{self, Absence, Member, Roster};
 use kvraft_control::LeaderTransfer;
 use kvraft_engine::{RefusedChange, etcd_refusal};
 use kvraft_etcd_client::survey::{Survey, SurveyedMember};
 use kvraft_etcd_client::{Reason, pb};
+use kvraft_failure::Failure;
 use kvraft_types::{NodeId, Term};
 
 /// Interval between attempts to promote a learner.
@@ -29,7 +30,7 @@ pub async fn transfer(
     etcd: &EtcdCluster,
     to: Option<&MemberName>,
     timeout: Duration,
-) -> Result<LeaderTransfer, HandleError> {
+) -> Result<LeaderTransfer, Failure> {
     let survey = etcd.survey().await?;
     let from = etcd_cluster::leader(&survey)?;
     // A leader drops writes while it waits for the target, so the target must have answered.
@@ -40,13 +41,12 @@ pub async fn transfer(
     let leader = with_timeout(&etcd_cluster::contact(&survey, from)?.client, timeout);
     let to = target.node();
     let began = Instant::now();
-    leader.move_leader(to).await.map_err(|error| MemberError::Transfer {
-        cluster: cluster.selection.clone(),
-        cause: Box::new(error.into()),
-    })?;
+    leader.move_leader(to).await.map_err(|error| failed_transfer(cluster, error.into()))?;
     let took_millis = began.elapsed().as_millis() as u64;
     let status = target.client.status().await;
-    let status = status.map_err(|source| MemberError::SilentLeader { node: to, source })?;
+    let status = status.map_err(|error| {
+        Failure::from(error).with_context(format!("node {to} became leader, but its status failed"))
+    })?;
     Ok(LeaderTransfer { from, to, term: Term(status.raft_term), took_millis })
 }
 
@@ -54,13 +54,14 @@ pub async fn add(
     cluster: &ClusterHandle,
     survey: &Survey,
     addition: Addition,
-) -> Result<Change, HandleError> {
+) -> Result<Change, Failure> {
     if addition.node.is_some() {
-        return Err(HandleError::needs_kvraft("--id"));
+        return Err(Failure::needs_kvraft("--id"));
     }
     // A voter counts for the quorum before it runs, so a mistyped URL could stop the cluster.
     let Some(peer_url) = addition.peer_url.filter(|_| addition.is_learner) else {
-        return Err(MemberError::NeedsLearnerAndUrl.into());
+        return Err(Failure::usage("a new member of an etcd needs --learner and --peer-url")
+            .next("add it with both, start its process, and then use `member promote`"));
     };
     check_quorum(survey)?;
     let progress = cluster.operator.begin(Activity::AddingLearner);
@@ -82,7 +83,10 @@ pub async fn add(
         member.peer_ur_ls.iter().map(move |url| format!("{name}={url}"))
     });
     let initial_cluster = Vec::from_iter(peers).join(",");
-    cluster.operator.notify(Notice::LearnerToStart { peer_url, initial_cluster });
+    cluster.operator.note(&format!(
+        "start it with its own --listen-… options and: --name NAME --initial-cluster-state \
+         existing --initial-advertise-peer-urls {peer_url} --initial-cluster {initial_cluster}"
+    ));
     Ok(Change::Made { node: NodeId(id), voters: None })
 }
 
@@ -91,7 +95,7 @@ pub async fn promote(
     survey: &Survey,
     member: &MemberName,
     timeout: Duration,
-) -> Result<Change, HandleError> {
+) -> Result<Change, Failure> {
     let node = member.among_members(survey)?;
     if !etcd_cluster::member(survey, node)?.listed.is_learner {
         return Ok(Change::Unneeded(node));
@@ -106,16 +110,16 @@ pub async fn promote(
             done => return Ok(done.map(|_| Change::Made { node, voters: None })?),
         }
     }
-    Err(MemberError::NotCaughtUp(node).into())
+    Err(Failure::no_quorum(format!("node {node} has not caught up, and stays a learner")))
 }
 
 pub async fn remove(
     cluster: &ClusterHandle,
     survey: &Survey,
     removal: Removal,
-) -> Result<Change, HandleError> {
+) -> Result<Change, Failure> {
     if removal.purges {
-        return Err(HandleError::needs_kvraft("--purge"));
+        return Err(Failure::needs_kvraft("--purge"));
     }
     let node = removal.member.among_members(survey)?;
     let member = etcd_cluster::member(survey, node)?;
@@ -127,10 +131,14 @@ pub async fn remove(
         let roster = roster(survey);
         let counts = roster.member(node).is_some_and(Member::counts);
         if counts && !roster.survives([roster::Change::Remove(node)]) {
-            let down = silent_voters(survey);
-            return Err(MemberError::NeededForQuorum { member: member.name(), down }.into());
+            let name = member.name();
+            let why =
+                format!("nothing was changed: without {name}, no majority of the voters answers");
+            return Err(Failure::failed(why)
+                .next(start_or_remove(survey))
+                .next("if they run, and only this machine cannot reach them, pass --yes"));
         }
-        cluster.operator.confirm_removal(member).await.map_err(HandleError::Operator)?;
+        cluster.operator.confirm_removal(member).await?;
     }
     let _progress = cluster.operator.begin(Activity::Removing(node));
     if let Some(leader) = member.contact.as_ref().ok().filter(|it| it.leads()) {
@@ -152,15 +160,17 @@ fn silent_voters(survey: &Survey) -> Vec<String> {
 }
 
 /// Fails if no change can be committed, so that the operator does not wait for the time limit.
-fn check_quorum(survey: &Survey) -> Result<(), MemberError> {
+fn check_quorum(survey: &Survey) -> Result<(), Failure> {
     if survey.leadership().0.is_none() && !roster(survey).has_quorum() {
-        return Err(MemberError::MembersDown { down: silent_voters(survey) });
+        return Err(lacks_quorum(&silent_voters(survey).join(", "))
+            .next("check on their hosts that those members run, and that their links work")
+            .suggest("only if their data is lost", Command::runbook("etcd-disasters")));
     }
     Ok(())
 }
 
 /// Replaces etcd's refusal of a change with the steps that the operator must take first.
-fn explain(survey: &Survey, error: kvraft_etcd_client::Error, is_addition: bool) -> MemberError {
+fn explain(survey: &Survey, error: kvraft_etcd_client::Error, is_addition: bool) -> Failure {
     let refused = RefusedChange {
         message: &error.text,
         is_addition,
@@ -171,7 +181,12 @@ fn explain(survey: &Survey, error: kvraft_etcd_client::Error, is_addition: bool)
         },
     };
     match etcd_refusal::explain(&refused) {
-        Some(advice) => MemberError::LastingRefusal(advice),
-        None => MemberError::Refused { down: silent_voters(survey), source: error },
+        Some(advice) => Failure::failed(advice),
+        None if silent_voters(survey).is_empty() => error.into(),
+        None => Failure::from(error).next(start_or_remove(survey)),
     }
+}
+
+fn start_or_remove(survey: &Survey) -> String {
+    format!("first start or remove: {}", silent_voters(survey).join(", "))
 }

@@ -11,13 +11,14 @@ mod supervised;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::error::MemberError;
-use super::{ClusterHandle, HandleError, Kind};
+use super::{ClusterHandle, Kind};
+use kvraft_advice::Command;
 use kvraft_config::HostPort;
 use kvraft_consensus::FaultModel;
 use kvraft_control::{ClusterStatus, LeaderTransfer};
 use kvraft_engine::Feature;
 use kvraft_etcd_client::survey::Survey;
+use kvraft_failure::{Cause, Exit, Failure};
 use kvraft_types::NodeId;
 
 pub use name::{InvalidName, MemberName};
@@ -68,7 +69,7 @@ impl<'a> Members<'a> {
         Members { cluster }
     }
 
-    pub async fn list(&self) -> Result<MemberList, HandleError> {
+    pub async fn list(&self) -> Result<MemberList, Failure> {
         Ok(match self.survey().await? {
             Some(survey) => MemberList::Surveyed(survey),
             None => MemberList::Reported(Box::new(self.cluster.status().await?)),
@@ -76,26 +77,26 @@ impl<'a> Members<'a> {
     }
 
     /// Returns the host of each member, for a change that names hosts.
-    pub async fn hosts(&self) -> Result<BTreeMap<NodeId, HostPort>, HandleError> {
+    pub async fn hosts(&self) -> Result<BTreeMap<NodeId, HostPort>, Failure> {
         if self.survey().await?.is_some() {
-            return Err(HandleError::needs_kvraft("`member retain`"));
+            return Err(Failure::needs_kvraft("`member retain`"));
         }
         self.cluster.engine().require(Feature::MemberRetain, "`kvctl member retain`")?;
-        Ok(self.cluster.hosts().ok_or(MemberError::NoHosts)?.of_members())
+        let Some(hosts) = self.cluster.hosts() else {
+            return Err(Failure::usage("this command needs --endpoints")
+                .next("on this machine, use `member remove ID`"));
+        };
+        Ok(hosts.of_members())
     }
 
-    pub async fn add(&self, addition: Addition) -> Result<Change, HandleError> {
+    pub async fn add(&self, addition: Addition) -> Result<Change, Failure> {
         match self.survey().await? {
             Some(survey) => self.conclude(foreign::add(self.cluster, &survey, addition).await),
             None => supervised::add(self.cluster, addition).await,
         }
     }
 
-    pub async fn promote(
-        &self,
-        name: &MemberName,
-        timeout: Duration,
-    ) -> Result<Change, HandleError> {
+    pub async fn promote(&self, name: &MemberName, timeout: Duration) -> Result<Change, Failure> {
         match self.survey().await? {
             Some(survey) => {
                 self.conclude(foreign::promote(self.cluster, &survey, name, timeout).await)
@@ -104,7 +105,7 @@ impl<'a> Members<'a> {
         }
     }
 
-    pub async fn remove(&self, removal: Removal) -> Result<Change, HandleError> {
+    pub async fn remove(&self, removal: Removal) -> Result<Change, Failure> {
         match self.survey().await? {
             Some(survey) => self.conclude(foreign::remove(self.cluster, &survey, removal).await),
             None => supervised::remove(self.cluster, removal).await,
@@ -116,7 +117,7 @@ impl<'a> Members<'a> {
         &self,
         to: Option<&MemberName>,
         timeout: Duration,
-    ) -> Result<LeaderTransfer, HandleError> {
+    ) -> Result<LeaderTransfer, Failure> {
         let Kind::ForeignEtcd(etcd) = &self.cluster.kind else {
             return supervised::transfer(self.cluster, to, timeout).await;
         };
@@ -125,17 +126,45 @@ impl<'a> Members<'a> {
     }
 
     /// Surveys the members, if the cluster has no supervisor.
-    async fn survey(&self) -> Result<Option<Survey>, HandleError> {
+    async fn survey(&self) -> Result<Option<Survey>, Failure> {
         let Kind::ForeignEtcd(etcd) = &self.cluster.kind else { return Ok(None) };
         etcd.refuse_proxy("`kvctl member`").await?.survey().await.map(Some)
     }
 
-    fn conclude(&self, changed: Result<Change, HandleError>) -> Result<Change, HandleError> {
-        let cluster = self.cluster.selection.clone();
-        Ok(changed.map_err(|cause| MemberError::Change {
-            cluster,
-            cause: cause.into(),
-            retry: None,
-        })?)
+    fn conclude(&self, changed: Result<Change, Failure>) -> Result<Change, Failure> {
+        changed.map_err(|failure| failed_change(self.cluster, failure, None))
     }
+}
+
+/// Adds the next steps to the failure of a change. `resumption` is the command that continues it.
+fn failed_change(
+    cluster: &ClusterHandle,
+    failure: Failure,
+    resumption: Option<Command>,
+) -> Failure {
+    let mut failure = with_open_outcome(failure, "change");
+    if let Some(command) = resumption
+        && matches!(failure.exit, Exit::NoQuorum | Exit::Interrupted)
+    {
+        failure = failure.suggest("resume the change", command);
+    }
+    failure.suggest("check the members", cluster.selection.kvctl.command("member list"))
+}
+
+fn failed_transfer(cluster: &ClusterHandle, failure: Failure) -> Failure {
+    let list = cluster.selection.kvctl.command("member list");
+    with_open_outcome(failure, "transfer").suggest("check the leader and the voters", list)
+}
+
+/// The supervisor tries until its time is over, and does not say whether a leader got the request.
+fn with_open_outcome(mut failure: Failure, what: &str) -> Failure {
+    if failure.exit == Exit::NoQuorum && matches!(failure.cause, Cause::Supervisor) {
+        failure.message += &format!("; the {what} may still take effect");
+    }
+    failure
+}
+
+/// Creates the failure of a change that the voters `down` prevent.
+fn lacks_quorum(down: &str) -> Failure {
+    Failure::no_quorum(format!("the members cannot change without a quorum; down: {down}"))
 }

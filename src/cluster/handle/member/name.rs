@@ -3,13 +3,13 @@
 use std::str::FromStr;
 
 use super::etcd_nodes;
-use crate::error::MemberError;
-use crate::{ClusterHandle, HandleError, Kind, etcd_cluster};
+use crate::{ClusterHandle, Kind, etcd_cluster};
 use kvraft_config::MAX_NODES;
 use kvraft_config::etcd::NAME_PREFIX;
 use kvraft_control::SupervisorClient;
 use kvraft_etcd_client::pb;
 use kvraft_etcd_client::survey::Survey;
+use kvraft_failure::Failure;
 use kvraft_types::NodeId;
 
 const LEADER: &str = "leader";
@@ -43,14 +43,17 @@ impl MemberName {
         &self,
         cluster: &ClusterHandle,
         supervisor: &SupervisorClient,
-    ) -> Result<NodeId, HandleError> {
+    ) -> Result<NodeId, Failure> {
         let status = supervisor.status().await?;
         if self.0 == LEADER {
-            return Ok(status.leader.ok_or(MemberError::NoLeader)?);
+            return status
+                .leader
+                .ok_or_else(|| Failure::no_quorum("no leader is known: name a node by its ID"));
         }
+        let unknown = |why| Failure::usage(format!("there is no node {}: {why}", self.0));
         let number = node_number(&self.0);
         if !matches!(cluster.kind, Kind::LocalEtcd) {
-            return Ok(number.ok_or_else(|| MemberError::NotANumber(self.0.clone()))?);
+            return number.ok_or_else(|| unknown("a node ID must be a number, 1 or greater"));
         }
         // A member has no name in etcd before its first start.
         if let Some(node) = self.0.strip_prefix(NAME_PREFIX).and_then(node_number) {
@@ -63,13 +66,13 @@ impl MemberName {
         }
         let members = etcd_nodes::members(cluster, supervisor).await?;
         let node = etcd_nodes::node_of(cluster, self.find(members.iter())?);
-        Ok(node.ok_or_else(|| MemberError::WithoutNode(self.0.clone()))?)
+        node.ok_or_else(|| unknown("that member was added at an address of no node"))
     }
 
     /// Returns the ID of a member of an etcd that somebody else runs.
-    pub(super) fn among_members(&self, survey: &Survey) -> Result<NodeId, HandleError> {
+    pub(super) fn among_members(&self, survey: &Survey) -> Result<NodeId, Failure> {
         if self.0 == LEADER {
-            return Ok(etcd_cluster::leader(survey)?);
+            return etcd_cluster::leader(survey);
         }
         Ok(NodeId(self.find(survey.members.iter().map(|it| &it.listed))?.id))
     }
@@ -77,7 +80,7 @@ impl MemberName {
     fn find<'a>(
         &self,
         members: impl Iterator<Item = &'a pb::Member> + Clone,
-    ) -> Result<&'a pb::Member, MemberError> {
+    ) -> Result<&'a pb::Member, Failure> {
         let ids = [self.0.parse().ok(), u64::from_str_radix(&self.0, 16).ok()];
         let is_meant =
             |member: &&pb::Member| member.name == self.0 || ids.contains(&Some(member.id));
@@ -85,13 +88,16 @@ impl MemberName {
         if let [member] = meant[..] {
             return Ok(member);
         }
-        let name = self.0.clone();
-        let members = members.cloned().collect();
-        if meant.is_empty() {
-            Err(MemberError::UnknownName { name, members })
-        } else {
-            Err(MemberError::AmbiguousName { name, members })
-        }
+        let name = &self.0;
+        let problem = match meant.is_empty() {
+            true => format!("there is no node {name}"),
+            false => format!("several members are called {name}, so name one by its ID"),
+        };
+        // A member that has never run has no name.
+        let label =
+            |member: &pb::Member| format!("{:x} {}", member.id, member.name).trim_end().to_owned();
+        let all = Vec::from_iter(members.map(label)).join(", ");
+        Err(Failure::usage(format!("{problem}; the nodes are {all}")))
     }
 }
 

@@ -2,13 +2,18 @@
 
 use std::time::Duration;
 
-use super::{Addition, Change, MemberName, Removal, Voters, etcd_nodes};
-use crate::error::{MemberError, UnfinishedChange};
+use super::{
+    Addition, Change, MemberName, Removal, Voters, etcd_nodes, failed_change, failed_transfer,
+    lacks_quorum,
+};
+use crate::nodes::list;
 use crate::supervision::follow;
-use crate::{Activity, ClusterHandle, HandleError, Kind, Notice, etcd_commands, token};
+use crate::{Activity, ClusterHandle, Kind, etcd_commands, token};
+use kvraft_advice::Advice;
 use kvraft_config::etcd::NAME_PREFIX;
 use kvraft_consensus::roster::{Absence, Member, MemberRole};
 use kvraft_control::{ClusterStatus, LeaderTransfer, MembershipIntent, SupervisorClient};
+use kvraft_failure::{Cause, Failure};
 use kvraft_types::NodeId;
 
 /// Node that has joined a cluster of this machine.
@@ -18,13 +23,13 @@ pub struct Added {
     pub commands: Vec<String>,
 }
 
-pub async fn add(cluster: &ClusterHandle, addition: Addition) -> Result<Change, HandleError> {
+pub async fn add(cluster: &ClusterHandle, addition: Addition) -> Result<Change, Failure> {
     let Addition { node, is_learner, peer_url, timeout } = addition;
     if cluster.attachment().is_some() {
-        return Err(MemberError::JoinsByItself.into());
+        return Err(Failure::failed("a host joins and gets its vote by itself"));
     }
     if peer_url.is_some() {
-        return Err(MemberError::UnusedPeerUrl.into());
+        return Err(Failure::usage("--peer-url needs the --endpoints of an etcd"));
     }
     let supervisor = cluster.supervisor().await?;
     check_quorum(cluster, &supervisor).await?;
@@ -33,14 +38,18 @@ pub async fn add(cluster: &ClusterHandle, addition: Addition) -> Result<Change, 
     {
         return Ok(Change::Unneeded(node));
     }
-    let cause = match add_node(cluster, &supervisor, node, is_learner, timeout).await {
+    let failure = match add_node(cluster, &supervisor, node, is_learner, timeout).await {
         Ok(added) => return Ok(made(&supervisor, added.node).await),
-        Err(cause) => cause,
+        Err(failure) => failure,
     };
     let nodes = supervisor.status().await.map(|status| status.nodes).unwrap_or_default();
     let joining = nodes.iter().find(|state| state.intent == MembershipIntent::Joining);
-    let node = node.or(joining.map(|state| state.node));
-    Err(unfinished(cluster, UnfinishedChange::Add { node, is_learner })(cause).into())
+    let mut again = cluster.selection.kvctl.command("member add");
+    // The addition may finish by itself, and without the ID another one would begin.
+    if let Some(node) = node.or(joining.map(|state| state.node)) {
+        again = again.option("--id", node);
+    }
+    Err(failed_change(cluster, failure, Some(again.args(is_learner.then_some("--learner")))))
 }
 
 /// Adds a new node, or finishes adding `node`.
@@ -50,7 +59,7 @@ pub async fn add_node(
     node: Option<NodeId>,
     is_learner: bool,
     timeout: Duration,
-) -> Result<Added, HandleError> {
+) -> Result<Added, Failure> {
     let _token = token::lend(cluster, supervisor).await?;
     let call = supervisor.member_add(node, is_learner, timeout);
     let node = follow(cluster, supervisor, Activity::AddingNode, call).await?;
@@ -73,7 +82,7 @@ async fn report_addition(
     let add = format!("etcdctl member add {NAME_PREFIX}{node} --learner --peer-urls={url}");
     let mut commands = vec![add, start];
     commands.extend((!is_learner).then(|| format!("etcdctl member promote {id}")));
-    cluster.operator.notify(Notice::AdditionByHand(node));
+    cluster.operator.note(&format!("with etcd's own tools, node {node} is added like this:"));
     etcd_commands::report(cluster, commands)
 }
 
@@ -81,7 +90,7 @@ pub async fn promote(
     cluster: &ClusterHandle,
     member: &MemberName,
     timeout: Duration,
-) -> Result<Change, HandleError> {
+) -> Result<Change, Failure> {
     let supervisor = cluster.supervisor().await?;
     check_quorum(cluster, &supervisor).await?;
     let node = member.among_nodes(cluster, &supervisor).await?;
@@ -91,14 +100,15 @@ pub async fn promote(
     let _token = token::lend(cluster, &supervisor).await?;
     let call = supervisor.member_promote(node, timeout);
     let promoted = follow(cluster, &supervisor, Activity::Promoting(node), call).await;
-    promoted.map_err(unfinished(cluster, UnfinishedChange::Promote(node)))?;
+    let again = cluster.selection.kvctl.command("member promote").arg(node);
+    promoted.map_err(|failure| failed_change(cluster, failure, Some(again)))?;
     Ok(made(&supervisor, node).await)
 }
 
-pub async fn remove(cluster: &ClusterHandle, removal: Removal) -> Result<Change, HandleError> {
+pub async fn remove(cluster: &ClusterHandle, removal: Removal) -> Result<Change, Failure> {
     let Removal { member, purges, timeout, .. } = removal;
     if purges && cluster.attachment().is_some() {
-        return Err(MemberError::RemotePurge.into());
+        return Err(Failure::usage("--purge cannot delete data on another machine: omit it"));
     }
     let supervisor = cluster.supervisor().await?;
     let node = member.among_nodes(cluster, &supervisor).await?;
@@ -110,7 +120,13 @@ pub async fn remove(cluster: &ClusterHandle, removal: Removal) -> Result<Change,
     }
     let call = supervisor.member_remove(node, purges, timeout);
     let removed = follow(cluster, &supervisor, Activity::Removing(node), call).await;
-    removed.map_err(unfinished(cluster, UnfinishedChange::Remove { node, purges }))?;
+    let again = cluster
+        .selection
+        .kvctl
+        .command("member remove")
+        .arg(node)
+        .args(purges.then_some("--purge"));
+    removed.map_err(|failure| failed_change(cluster, failure, Some(again)))?;
     Ok(made(&supervisor, node).await)
 }
 
@@ -118,7 +134,7 @@ pub async fn transfer(
     cluster: &ClusterHandle,
     to: Option<&MemberName>,
     timeout: Duration,
-) -> Result<LeaderTransfer, HandleError> {
+) -> Result<LeaderTransfer, Failure> {
     let supervisor = cluster.supervisor().await?;
     let to = match to {
         Some(name) => Some(name.among_nodes(cluster, &supervisor).await?),
@@ -127,16 +143,14 @@ pub async fn transfer(
     let _token = token::lend(cluster, &supervisor).await?;
     let call = supervisor.transfer(to, timeout);
     let transferred = follow(cluster, &supervisor, Activity::TransferringLeadership, call).await;
-    transferred.map_err(|cause| {
-        MemberError::Transfer { cluster: cluster.selection.clone(), cause: Box::new(cause) }.into()
-    })
+    transferred.map_err(|failure| failed_transfer(cluster, failure))
 }
 
 /// Fails if too many members of an etcd stay down for any change to be committed.
 async fn check_quorum(
     cluster: &ClusterHandle,
     supervisor: &SupervisorClient,
-) -> Result<(), HandleError> {
+) -> Result<(), Failure> {
     if !matches!(cluster.kind, Kind::LocalEtcd) {
         return Ok(());
     }
@@ -145,10 +159,15 @@ async fn check_quorum(
     if roster.has_quorum() {
         return Ok(());
     }
-    let down = roster.absent_voters().map(|member| member.node).collect();
-    let up =
-        roster.members().iter().copied().filter(Member::counts).map(|member| member.node).collect();
-    Err(MemberError::NodesDown { cluster: cluster.selection.clone(), down, up }.into())
+    let down = list(roster.absent_voters().map(|member| member.node));
+    let up = roster.members().iter().copied().filter(Member::counts).map(|member| member.node);
+    let kvctl = &cluster.selection.kvctl;
+    let recovery =
+        [kvctl.command("cluster down"), kvctl.command("cluster recover").list("--from", up)];
+    Err(lacks_quorum(&down)
+        .caused_by(Cause::Explained)
+        .next("start those members if they still have their data")
+        .next(Advice::new("only if their data is lost", recovery)))
 }
 
 /// True if a leader lists `node` as a learner or as a voter, and no change of it is unfinished.
@@ -166,12 +185,4 @@ async fn made(supervisor: &SupervisorClient, node: NodeId) -> Change {
         model: status.fault_model(),
     });
     Change::Made { node, voters }
-}
-
-fn unfinished(
-    cluster: &ClusterHandle,
-    change: UnfinishedChange,
-) -> impl FnOnce(HandleError) -> MemberError {
-    let cluster = cluster.selection.clone();
-    move |cause| MemberError::Change { cluster, cause: Box::new(cause), retry: Some(change) }
 }

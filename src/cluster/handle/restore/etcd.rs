@@ -5,19 +5,21 @@
 //! to warn of what the operator would otherwise find out later.
 
 use std::fs::File;
-use std::io::Read;
+use std::io::{self, Read};
 use std::sync::mpsc::channel;
 
 use super::etcd_tool::{EtcdRestore, RestoreTool, SnapshotFile};
 use super::{Restore, Seed};
-use crate::error::RestoreError;
 use crate::etcd_program::check_program;
-use crate::{Activity, HandleError, Notice, background};
+use crate::{Activity, background};
+use kvraft_advice::Command;
 use kvraft_backup_file::{Contents, FileFormat, Source, Summary, memory_file};
 use kvraft_config::etcd::{EtcdSettings, data_directory, minor_version};
 use kvraft_etcd_snapshot::EtcdFacts;
+use kvraft_failure::Failure;
 use kvraft_hosts::revision_jump::RevisionJump;
 use kvraft_supervisor::backup::{BackupError, NewNode};
+use kvraft_text::units::short_size;
 use kvraft_types::{NodeId, Revision};
 
 /// Number of bytes that cover both headers of a database, whatever its page size.
@@ -30,7 +32,7 @@ struct Input {
     summary: Option<Summary>,
 }
 
-pub async fn seed(restore: &Restore<'_>, settings: &EtcdSettings) -> Result<Seed, HandleError> {
+pub async fn seed(restore: &Restore<'_>, settings: &EtcdSettings) -> Result<Seed, Failure> {
     let tool = RestoreTool::find(&settings.binary)?;
     let Input { snapshot, options, summary } = read(restore, &tool).await?;
     if let Some(facts) = summary.as_ref().and_then(|summary| summary.etcd.as_ref()) {
@@ -43,7 +45,7 @@ pub async fn seed(restore: &Restore<'_>, settings: &EtcdSettings) -> Result<Seed
     Ok(Seed { write, summary, commands: Some(sent) })
 }
 
-async fn read(restore: &Restore<'_>, tool: &RestoreTool) -> Result<Input, HandleError> {
+async fn read(restore: &Restore<'_>, tool: &RestoreTool) -> Result<Input, Failure> {
     let (source, loaded) = restore.open().await?;
     let skips_hash_check = restore.request.skips_hash_check;
     let must_rewrite = restore.request.jump != RevisionJump::None && !tool.can_bump;
@@ -52,14 +54,18 @@ async fn read(restore: &Restore<'_>, tool: &RestoreTool) -> Result<Input, Handle
             return rewrite(restore, contents, source).await;
         }
         Ok(contents) if must_rewrite => {
-            restore.notify(Notice::ToolCannotBump(tool.path.clone()));
+            restore.warn(&format!(
+                "{} has no --bump-revision, so it gets a rewritten copy without free pages and \
+                 alarms; in production, use a newer etcdutl",
+                tool.path.display()
+            ));
             return rewrite(restore, contents, source).await;
         }
         Ok(contents) => Some(contents.summary),
         Err(error @ BackupError::Damaged { .. })
             if !must_rewrite && is_for_tool(&source, skips_hash_check) =>
         {
-            restore.notify(Notice::LeftToTool(error));
+            restore.warn(&format!("{error}; etcd's tool decides whether it can be restored"));
             None
         }
         Err(error) => return Err(restore.failed(error)),
@@ -68,7 +74,7 @@ async fn read(restore: &Restore<'_>, tool: &RestoreTool) -> Result<Input, Handle
     let mut options = Vec::new();
     let lacks_checksum = facts.is_some_and(|facts| !facts.has_checksum);
     if lacks_checksum && !skips_hash_check {
-        restore.notify(Notice::HashCheckSkipped);
+        restore.warn("etcd's tool restores a file without a checksum only with --skip-hash-check");
     }
     if lacks_checksum || skips_hash_check {
         options.push("--skip-hash-check".to_owned());
@@ -78,11 +84,15 @@ async fn read(restore: &Restore<'_>, tool: &RestoreTool) -> Result<Input, Handle
         options.extend([format!("--bump-revision={bump}"), "--mark-compacted".to_owned()]);
     }
     for alarm in facts.iter().flat_map(|facts| &facts.alarms) {
-        restore.notify(Notice::AlarmRestored(alarm.to_string()));
+        restore.warn(&format!(
+            "etcd restores the alarm {alarm} too, and refuses writes until you remove its cause \
+             and run: {}",
+            restore.cluster.selection.kvctl.command("alarm disarm")
+        ));
     }
     let snapshot = match source.shared_path() {
         Some(path) => SnapshotFile::Path(path),
-        None => SnapshotFile::Unnamed(File::open(source.path()).map_err(RestoreError::Input)?),
+        None => SnapshotFile::Unnamed(File::open(source.path()).map_err(unprepared)?),
     };
     Ok(Input { snapshot, options, summary })
 }
@@ -102,11 +112,10 @@ async fn rewrite(
     restore: &Restore<'_>,
     mut contents: Contents,
     source: Source,
-) -> Result<Input, HandleError> {
+) -> Result<Input, Failure> {
     restore.bump(&mut contents)?;
-    let caveat = contents.summary.check_conversion(restore.request.drops_auth);
-    if let Some(caveat) = caveat.map_err(RestoreError::LosesAuth)? {
-        restore.notify(Notice::Backup(caveat));
+    if let Some(caveat) = contents.summary.check_conversion(restore.request.drops_auth)? {
+        restore.warn(&caveat.to_string());
     }
     let summary = Some(contents.summary.clone());
     let write = move || {
@@ -114,8 +123,12 @@ async fn rewrite(
         contents.write_for_etcd(&source, &mut file).map(|_| file)
     };
     let written = background::run(restore.cluster, Activity::ConvertingSnapshot, write).await?;
-    let snapshot = SnapshotFile::Unnamed(written.map_err(RestoreError::Input)?);
+    let snapshot = SnapshotFile::Unnamed(written.map_err(unprepared)?);
     Ok(Input { snapshot, options: Vec::new(), summary })
+}
+
+fn unprepared(error: io::Error) -> Failure {
+    Failure::failed(format!("cannot prepare the snapshot for etcd's tool: {error}"))
 }
 
 fn warn_if_newer(restore: &Restore<'_>, facts: &EtcdFacts, program: String) {
@@ -123,7 +136,10 @@ fn warn_if_newer(restore: &Restore<'_>, facts: &EtcdFacts, program: String) {
     if let Some(minor) = versions.filter_map(|version| minor_version(version)).max()
         && Some(minor) > minor_version(&program)
     {
-        restore.notify(Notice::NewerSnapshot { minor, program });
+        restore.warn(&format!(
+            "the snapshot comes from etcd 3.{minor}, which is newer than etcd {program}: that may \
+             refuse or misread it; name a newer etcd with --binary"
+        ));
     }
 }
 
@@ -138,6 +154,17 @@ pub fn check_quota(restore: &Restore<'_>, settings: &EtcdSettings) {
     if let (Ok(bytes), Some(quota)) = (bytes, settings.quota())
         && bytes >= quota
     {
-        restore.notify(Notice::DatabaseExceedsQuota { bytes, quota });
+        restore.warn(&format!(
+            "the database takes {}, but etcd's quota is {}: the cluster refuses writes, as it \
+             would in production",
+            short_size(bytes),
+            short_size(quota)
+        ));
+        restore.cluster.operator.note(&format!(
+            "next: restore again with --defrag or --etcd-flag=--quota-backend-bytes={}, or free \
+             space: {}",
+            2 * bytes,
+            Command::runbook("etcd-disasters")
+        ));
     }
 }

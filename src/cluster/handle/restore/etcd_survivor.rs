@@ -14,13 +14,14 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::time::timeout;
 
 use super::etcd_tool::{EtcdRestore, RestoreTool, SnapshotFile, command};
-use crate::error::RecoveryError;
-use crate::{Activity, ClusterHandle, HandleError, Notice};
+use super::logs::warn_of_dropped_alarm;
+use crate::{Activity, ClusterHandle};
 use kvraft_backup_file::memory_file;
 use kvraft_config::etcd::{
     EtcdSettings, FORCE_NEW_CLUSTER_FLAG, architecture_variable, data_directory, database_file,
 };
 use kvraft_config::{ClusterConfig, ClusterDirectory, Members};
+use kvraft_failure::Failure;
 use kvraft_hosts::revision_jump::RevisionJump;
 use kvraft_supervisor::backup::NewNode;
 use kvraft_supervisor::recover::etcd::ForcedRecovery;
@@ -53,7 +54,7 @@ pub async fn raise_survivor(
     cluster: &ClusterHandle,
     recovery: &ForcedRecovery,
     jump: RevisionJump,
-) -> Result<RaisedSurvivor, HandleError> {
+) -> Result<RaisedSurvivor, Failure> {
     let id = recovery.plan.chosen;
     let _progress = cluster.operator.begin(Activity::StartingSurvivor(id));
     let directory = cluster.directory()?;
@@ -75,7 +76,11 @@ pub async fn raise_survivor(
             .restore(&node)?;
         Ok(RaisedSurvivor { data: data_directory(node.directory.path()), _scratch: scratch })
     };
-    Ok(raise.await.map_err(RecoveryError::NotRaised)?)
+    raise.await.map_err(|error: io::Error| {
+        let why = format!("cannot raise the survivor's revision, and nothing was changed: {error}");
+        Failure::failed(why)
+            .next("to recover as etcd does, and issue lost revisions again, pass --keep-revisions")
+    })
 }
 
 async fn apply_log(settings: &EtcdSettings, node_directory: &Path) -> io::Result<()> {
@@ -107,7 +112,7 @@ fn raised_snapshot(
 ) -> io::Result<SnapshotFile> {
     let (machine, facts) = kvraft_etcd_snapshot::read(File::open(database)?)?;
     for alarm in facts.alarms {
-        cluster.operator.notify(Notice::AlarmDropped(alarm.to_owned()));
+        warn_of_dropped_alarm(cluster, alarm);
     }
     let amount = jump.amount(machine.revision()).map_err(io::Error::other)?;
     let raised = Revision(machine.revision().0 + amount);

@@ -10,9 +10,9 @@ use std::process::{Command, Stdio};
 use std::sync::mpsc::Sender;
 use std::{env, io};
 
-use crate::error::RestoreError;
 use kvraft_config::Address;
 use kvraft_config::etcd::{NAME_PREFIX, data_directory, peer_url, shell_line};
+use kvraft_failure::Failure;
 use kvraft_process::path_search::find_programs;
 use kvraft_process::spawn::last_lines_of;
 use kvraft_supervisor::backup::{BackupError, NewNode};
@@ -26,7 +26,7 @@ pub struct RestoreTool {
 
 impl RestoreTool {
     /// Finds the tool, preferably the one that came with `etcd`.
-    pub fn find(etcd: &Path) -> Result<RestoreTool, RestoreError> {
+    pub fn find(etcd: &Path) -> Result<RestoreTool, Failure> {
         let names = ["etcdutl", "etcdctl"].map(PathBuf::from);
         let beside = names.each_ref().map(|name| etcd.with_file_name(name));
         let mut unfit = None;
@@ -39,7 +39,13 @@ impl RestoreTool {
             }
             unfit.get_or_insert(path);
         }
-        Err(RestoreError::MissingTool { etcd: etcd.to_owned(), unfit })
+        // The `etcdctl` of etcd 3.6 is found, but cannot restore.
+        let detail = match unfit {
+            Some(tool) => format!(": {} has no `snapshot restore`", tool.display()),
+            None => " (before 3.5: etcdctl)".to_owned(),
+        };
+        Err(Failure::failed(format!("a restore into etcd needs etcdutl{detail}"))
+            .next(format!("put the one from etcd's release beside {} or on PATH", etcd.display())))
     }
 }
 

@@ -1,12 +1,13 @@
 //! A restore into kvraft, whose nodes each get a log that begins with the snapshot.
 
 use super::{Restore, Seed};
-use crate::error::RestoreError;
-use crate::{HandleError, Notice};
+use crate::ClusterHandle;
 use kvraft_backup_file::{Contents, Summary};
 use kvraft_config::ClusterConfig;
 use kvraft_config::retention::Retention;
+use kvraft_failure::Failure;
 use kvraft_supervisor::backup::NewNode;
+use kvraft_text::units::short_size;
 use kvraft_types::Term;
 
 /// Term that stands for the one that etcd 3.4 does not store. Clients distrust a lower term than
@@ -20,7 +21,7 @@ pub enum Target {
     Host,
 }
 
-pub async fn seed(restore: &Restore<'_>, config: &mut ClusterConfig) -> Result<Seed, HandleError> {
+pub async fn seed(restore: &Restore<'_>, config: &mut ClusterConfig) -> Result<Seed, Failure> {
     let (Contents { summary, machine }, _) = load(restore, Target::Cluster).await?;
     if summary.etcd.is_some() && config.storage.history.is_default() {
         config.storage.history = Retention::All;
@@ -31,40 +32,48 @@ pub async fn seed(restore: &Restore<'_>, config: &mut ClusterConfig) -> Result<S
 }
 
 /// Reads the snapshot and bumps its revision. Also returns the hash of the state before that.
-pub async fn load(restore: &Restore<'_>, target: Target) -> Result<(Contents, u128), HandleError> {
+pub async fn load(restore: &Restore<'_>, target: Target) -> Result<(Contents, u128), Failure> {
     let (_, loaded) = restore.open().await?;
     let mut contents = loaded.map_err(|error| restore.failed(error))?;
     let saved_hash = contents.machine.state_hash();
     restore.bump(&mut contents)?;
     for alarm in contents.summary.etcd.iter().flat_map(|etcd| &etcd.alarms) {
-        restore.notify(Notice::AlarmDropped(alarm.to_string()));
+        warn_of_dropped_alarm(restore.cluster, alarm);
     }
     check(restore, &contents, target)?;
     Ok((contents, saved_hash))
 }
 
+pub fn warn_of_dropped_alarm(cluster: &ClusterHandle, alarm: &str) {
+    cluster.operator.warn(&format!("etcd had raised the alarm {alarm}, which is not restored"));
+}
+
 /// Refuses a state that kvraft cannot hold, and reports what will differ from its origin.
-fn check(restore: &Restore<'_>, contents: &Contents, target: Target) -> Result<(), RestoreError> {
+fn check(restore: &Restore<'_>, contents: &Contents, target: Target) -> Result<(), Failure> {
     let size = contents.machine.size();
     let quota = restore.request.quota;
     let etcd = contents.summary.etcd.as_ref();
     if quota.bytes().is_some_and(|quota| size > quota) {
+        let excess = format!("the state takes {}, but the quota is {quota}", short_size(size));
         if etcd.is_some() && target == Target::Cluster {
-            return Err(RestoreError::TooLarge { file: restore.request.file.clone(), size, quota });
+            return Err(restore.refuse(excess).next("raise the setting `quota` with --quota"));
         }
         // A host has its own settings, and scripts rely on restoring any backup of kvraft.
-        restore.notify(Notice::StateExceedsQuota { size, quota });
+        restore.warn(&format!("{excess}: writes fail unless the setting `quota` is higher"));
     }
     let Some(etcd) = etcd else { return Ok(()) };
     if let Some(why) = &etcd.unsupported {
         return Err(restore.refuse(why.clone()));
     }
     if etcd.detached_keys > 0 {
-        restore.notify(Notice::DetachedKeys(etcd.detached_keys));
+        restore
+            .warn(&format!("keys that stay because their lease is gone: {}", etcd.detached_keys));
     }
-    restore.notify(match target {
-        Target::Cluster => Notice::HistoryKept,
-        Target::Host => Notice::HistoryCompacted,
+    restore.cluster.operator.note(match target {
+        Target::Cluster => "as in etcd, the history stays until you compact it: history = \"all\"",
+        Target::Host => {
+            "unlike etcd, the nodes will compact the history, unless you set history = \"all\""
+        }
     });
     Ok(())
 }

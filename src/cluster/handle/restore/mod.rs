@@ -14,12 +14,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::Receiver;
 
-use super::error::RestoreError;
-use super::{Activity, ClusterHandle, HandleError, Notice, background, etcd_commands};
+use super::{Activity, ClusterHandle, background, etcd_commands};
 use kvraft_backup_file::{Contents, Source, Summary, input_length};
 use kvraft_config::quota::Quota;
 use kvraft_config::{ClusterConfig, Home};
 use kvraft_engine::{EngineSettings, etcd_settings};
+use kvraft_failure::{Exit, Failure};
 use kvraft_hosts::generation::GenerationRecord;
 use kvraft_hosts::revision_jump::RevisionJump;
 use kvraft_kv::revision_bump::bump_revision;
@@ -28,6 +28,8 @@ use kvraft_types::Revision;
 
 pub(crate) use etcd_survivor::raise_survivor;
 pub use logs::last_term;
+
+const NAME_ANOTHER: &str = "a snapshot is restored into a new cluster: name one with --name NEW";
 
 pub struct RestoreRequest {
     /// Backup to restore, or `-` for standard input.
@@ -84,11 +86,13 @@ impl<'a> Restore<'a> {
         self,
         mut config: ClusterConfig,
         settings: EngineSettings,
-    ) -> Result<VerifiedRestore<'a>, HandleError> {
+    ) -> Result<VerifiedRestore<'a>, Failure> {
         let etcd = etcd_settings(&settings);
         let RestoreRequest { defragments, skips_hash_check, drops_auth, .. } = self.request;
         if (defragments || skips_hash_check || drops_auth) && etcd.is_none() {
-            return Err(RestoreError::OptionsOfTool.into());
+            return Err(Failure::usage(
+                "--defrag, --drop-auth and --skip-hash-check need --engine etcd",
+            ));
         }
         let home = Home::from_environment()?;
         backup::check_destination(&home, &config).map_err(|error| self.failed(error))?;
@@ -100,7 +104,7 @@ impl<'a> Restore<'a> {
     }
 
     /// Returns the verified state for a standalone node, which the caller writes, and its origin.
-    pub async fn load_for_host(&self) -> Result<(Contents, GenerationRecord), HandleError> {
+    pub async fn load_for_host(&self) -> Result<(Contents, GenerationRecord), Failure> {
         let (contents, saved_hash) = logs::load(self, logs::Target::Host).await?;
         // Hosts that restore the same backup form one cluster, although their times differ.
         let hash = match self.request.jump {
@@ -112,13 +116,22 @@ impl<'a> Restore<'a> {
     }
 
     /// Converts an error that has left nothing behind.
-    pub fn failed(&self, source: BackupError) -> HandleError {
-        RestoreError::Backup { cluster: self.cluster.selection.clone(), source: Box::new(source) }
-            .into()
+    pub fn failed(&self, error: BackupError) -> Failure {
+        let failure = Failure::failed(error.to_string());
+        match error {
+            BackupError::Exists { .. } => failure.next(NAME_ANOTHER).suggest(
+                "or delete the old cluster and its data",
+                self.cluster.selection.kvctl.command("cluster down --purge"),
+            ),
+            BackupError::Occupied { .. } => {
+                failure.next(NAME_ANOTHER).next("or move that directory away first")
+            }
+            _ => failure.next("nothing was created"),
+        }
     }
 
     /// Unpacks the backup, and tries to read it.
-    async fn open(&self) -> Result<(Source, Result<Contents, BackupError>), HandleError> {
+    async fn open(&self) -> Result<(Source, Result<Contents, BackupError>), Failure> {
         let RestoreRequest { file, passphrase_file, .. } = &self.request;
         let progress =
             self.cluster.operator.begin(Activity::ReadingBackup { bytes: input_length(file) });
@@ -126,7 +139,7 @@ impl<'a> Restore<'a> {
         let source = Source::open(file, passphrase_file.as_deref(), report).await?;
         drop(progress);
         if let Some(caveat) = source.caveat() {
-            self.notify(Notice::Backup(caveat));
+            self.warn(&caveat.to_string());
         }
         let load = move || {
             let loaded = Contents::load(&source);
@@ -135,33 +148,34 @@ impl<'a> Restore<'a> {
         let (source, loaded) =
             background::run(self.cluster, Activity::CheckingSnapshot, load).await?;
         if let Some(caveat) = loaded.as_ref().ok().and_then(|contents| contents.summary.caveat()) {
-            self.notify(Notice::Backup(caveat));
+            self.warn(&caveat.to_string());
         }
         Ok((source, loaded))
     }
 
-    fn bump(&self, contents: &mut Contents) -> Result<(), RestoreError> {
+    fn bump(&self, contents: &mut Contents) -> Result<(), Failure> {
         let amount = self.jump_from(contents.machine.revision())?;
         bump_revision(&mut contents.machine, amount).map_err(|why| self.refuse(why))
     }
 
-    fn jump_from(&self, revision: Revision) -> Result<u64, RestoreError> {
+    fn jump_from(&self, revision: Revision) -> Result<u64, Failure> {
         self.request.jump.amount(revision).map_err(|why| self.refuse(why))
     }
 
-    fn refuse(&self, why: String) -> RestoreError {
-        RestoreError::Unfit { file: self.request.file.clone(), why }
+    fn refuse(&self, why: String) -> Failure {
+        let file = self.request.file.display();
+        Failure::failed(format!("cannot restore {file}: {why}")).next("nothing was created")
     }
 
-    fn notify(&self, notice: Notice) {
-        self.cluster.operator.notify(notice);
+    fn warn(&self, text: &str) {
+        self.cluster.operator.warn(text);
     }
 }
 
 impl VerifiedRestore<'_> {
     /// Creates the cluster. Once `stop` completes, this finishes the current node and then removes
     /// everything.
-    pub async fn create(self, stop: impl Future<Output = ()>) -> Result<Restored, HandleError> {
+    pub async fn create(self, stop: impl Future<Output = ()>) -> Result<Restored, Failure> {
         let VerifiedRestore { restore, home, config, settings, seed } = self;
         let Seed { write, summary, commands } = seed;
         let etcd = etcd_settings(&settings).cloned();
@@ -183,8 +197,8 @@ impl VerifiedRestore<'_> {
             biased;
             () = stop => {
                 is_stopped.store(true, Ordering::Relaxed);
-                let is_created = matches!(work.await, Ok(Ok(())));
-                Err(RestoreError::Interrupted { is_created }.into())
+                let what = if matches!(work.await, Ok(Ok(()))) { "the cluster" } else { "nothing" };
+                Err(Failure::new(Exit::Interrupted, format!("interrupted: {what} was created")))
             }
             done = &mut work => done.and_then(|done| done.map_err(|error| restore.failed(error))),
         };

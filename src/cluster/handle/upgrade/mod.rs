@@ -8,14 +8,15 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use self::rollout::{Target, first_down};
-use super::error::{EngineError, UpgradeError};
+use super::ClusterHandle;
 use super::etcd_program::{check_program, find_program};
-use super::{ClusterHandle, HandleError};
+use kvraft_advice::Command;
 use kvraft_config::ClusterConfig;
 use kvraft_config::etcd::{EtcdSettings, flag_name};
 use kvraft_consensus::roster::{Absence, Change};
 use kvraft_control::ClusterStatus;
 use kvraft_engine::Feature;
+use kvraft_failure::Failure;
 use kvraft_supervisor::launch;
 use kvraft_types::NodeId;
 
@@ -41,10 +42,13 @@ pub struct UpgradeRequest {
 pub(crate) async fn plan<'a>(
     cluster: &'a ClusterHandle,
     request: &UpgradeRequest,
-) -> Result<Rollout<'a>, HandleError> {
+) -> Result<Rollout<'a>, Failure> {
     let supervisor = cluster.supervisor().await?;
     let supported = cluster.engine().require(Feature::ProgramPerNode, "this command");
-    supported.map_err(UpgradeError::Unsupported)?;
+    supported.map_err(|error| {
+        Failure::usage(error.to_string())
+            .suggest("to upgrade kvraft, see", Command::runbook("upgrade"))
+    })?;
     check_members(cluster, request, &supervisor.status().await?)?;
     let status = launch::wait_for(&supervisor, request.timeout, launch::has_started).await?;
     let targets = targets(cluster, request, &status).await?;
@@ -56,18 +60,19 @@ fn check_members(
     cluster: &ClusterHandle,
     request: &UpgradeRequest,
     status: &ClusterStatus,
-) -> Result<(), HandleError> {
+) -> Result<(), Failure> {
     if let Some(unknown) = request.nodes.iter().find(|node| status.node(**node).is_none()) {
-        return Err(HandleError::NoSuchNode(*unknown));
+        return Err(Failure::usage(format!("there is no node {unknown}")));
     }
     if let Some(down) = first_down(cluster, status) {
-        return Err(UpgradeError::DownBefore(down).into());
+        return Err(down.with_context("nothing was changed"));
     }
     let config = ClusterConfig::read(&cluster.directory()?.cluster_toml())?;
     let roster = status.roster().after_return(Absence::is_passing);
     let has_spare = status.nodes.iter().all(|state| roster.survives([Change::Lose(state.node)]));
     if config.protected && !has_spare && !request.may_lose_quorum {
-        return Err(UpgradeError::CostsQuorum.into());
+        let why = "nothing was changed: each restart costs this protected cluster its quorum";
+        return Err(Failure::failed(why).next("pass --yes to proceed"));
     }
     Ok(())
 }
@@ -77,7 +82,7 @@ async fn targets(
     cluster: &ClusterHandle,
     request: &UpgradeRequest,
     status: &ClusterStatus,
-) -> Result<Vec<Target>, HandleError> {
+) -> Result<Vec<Target>, Failure> {
     let binary = request.binary.as_deref().map(|given| find_program(Some(given))).transpose()?;
     let current = EtcdSettings::read(&status.directory)?;
     let replaced = request.flags.iter().chain(&request.dropped_flags);
@@ -93,7 +98,7 @@ async fn targets(
         flags.retain(|it| request.flags.contains(it) || !replaced.contains(&flag_name(it)));
         flags.extend(request.flags.iter().filter(|it| !saved.flags.contains(it)).cloned());
         let new = EtcdSettings::new(binary.clone().unwrap_or(saved.binary.clone()), flags);
-        new.check_flags().map_err(EngineError::InvalidSettings)?;
+        new.check_flags().map_err(Failure::usage)?;
         let to = check_program(&new).await?;
         let build = state.report.as_ref().map_or("", |report| &report.build);
         let from = build.rsplit(' ').next().unwrap_or_default().to_owned();

@@ -6,10 +6,11 @@ use serde::Serialize;
 use tokio::time::Instant;
 
 use super::precondition::Precondition;
-use crate::error::{DownMember, UpgradeError};
-use crate::{ClusterHandle, HandleError, etcd_commands, restart, save_engine};
+use crate::nodes::list;
+use crate::{ClusterHandle, etcd_commands, restart, save_engine};
 use kvraft_config::etcd::{EtcdSettings, Version};
 use kvraft_control::{ClusterStatus, State};
+use kvraft_failure::{Exit, Failure};
 use kvraft_supervisor::launch;
 use kvraft_supervisor::rolling_restart::{self, RestartOptions};
 use kvraft_types::NodeId;
@@ -45,7 +46,7 @@ pub struct Rollout<'a> {
     timeout: Duration,
     pub done: Vec<Step>,
     /// Reason why the upgrade has stopped.
-    pub failure: Option<HandleError>,
+    pub failure: Option<Failure>,
 }
 
 impl<'a> Rollout<'a> {
@@ -104,40 +105,46 @@ impl<'a> Rollout<'a> {
         }
     }
 
-    async fn change_next(&self) -> Result<Step, HandleError> {
+    async fn change_next(&self) -> Result<Step, Failure> {
         let began = Instant::now();
         let order = rolling_restart::order(&self.wait_for_all_members().await?);
         let next = order.iter().find_map(|node| self.pending.iter().find(|it| it.node == *node));
-        let Target { node, old, new, from, to } =
-            next.cloned().ok_or_else(|| UpgradeError::Stopped(self.remaining()))?;
+        let Some(Target { node, old, new, from, to }) = next.cloned() else {
+            let nodes = list(self.remaining());
+            return Err(Failure::failed(format!("node {nodes} has stopped during the upgrade")));
+        };
         if let Err(cause) = self.restart_with(node, &new).await {
-            return Err(HandleError::from(UpgradeError::NotBack {
-                cluster: self.cluster.selection.clone(),
-                node,
-                cause: Box::new(cause),
-                explanation: self
-                    .preconditions()
-                    .into_iter()
-                    .find(|it| it.may_explain_a_crash())
-                    .map(|it| it.to_string()),
-                rollback: self.restart_with(node, &old).await.map_err(Box::new),
-            }));
+            return Err(self.roll_back(node, &old, cause).await);
         }
         let command = etcd_commands::start_of(self.cluster, node);
         Ok(Step { node, from, to, seconds: began.elapsed().as_secs_f64(), command })
     }
 
+    /// Restarts `node` with its `old` settings, and adds the result to the failure of the new ones.
+    async fn roll_back(&self, node: NodeId, old: &EtcdSettings, cause: Failure) -> Failure {
+        let mut failure = cause.with_context("the upgrade has stopped");
+        failure.exit = Exit::Failed;
+        let missed = self.preconditions().into_iter().find(|needed| needed.may_explain_a_crash());
+        failure.hints.extend(missed.map(|missed| missed.to_string().into()));
+        let outcome = match self.restart_with(node, old).await {
+            Ok(()) => format!("node {node} runs again, with its old program and flags"),
+            Err(again) => format!("its old program and flags fail too: {again}"),
+        };
+        let log = self.cluster.selection.kvctl.command("cluster logs").option("--node", node);
+        failure.next(outcome).suggest("check its log", log)
+    }
+
     /// Waits until the cluster can spare a member. Another one may have failed since the last step.
-    async fn wait_for_all_members(&self) -> Result<ClusterStatus, HandleError> {
+    async fn wait_for_all_members(&self) -> Result<ClusterStatus, Failure> {
         let supervisor = self.cluster.supervisor().await?;
         let status = launch::wait_for(&supervisor, self.timeout, launch::has_started).await?;
         match first_down(self.cluster, &status) {
-            Some(down) => Err(UpgradeError::DownMeanwhile(down).into()),
+            Some(down) => Err(down.with_context("the upgrade has stopped")),
             None => Ok(status),
         }
     }
 
-    async fn restart_with(&self, node: NodeId, own: &EtcdSettings) -> Result<(), HandleError> {
+    async fn restart_with(&self, node: NodeId, own: &EtcdSettings) -> Result<(), Failure> {
         let directory = self.cluster.directory()?;
         let supervisor = self.cluster.supervisor().await?;
         let members = Vec::from_iter(supervisor.status().await?.nodes.iter().map(|it| it.node));
@@ -152,8 +159,12 @@ impl<'a> Rollout<'a> {
     }
 }
 
-pub fn first_down(cluster: &ClusterHandle, status: &ClusterStatus) -> Option<DownMember> {
+/// Returns the failure for a member that is down, if there is one.
+pub fn first_down(cluster: &ClusterHandle, status: &ClusterStatus) -> Option<Failure> {
     let is_down = |state: State| !matches!(state, State::Running | State::Starting);
     let down = status.nodes.iter().find(|node| is_down(node.state))?;
-    Some(DownMember { cluster: cluster.selection.clone(), node: down.node, state: down.state })
+    let failure = Failure::failed(format!("node {} is {}", down.node, down.state))
+        .suggest("an upgrade needs every member", cluster.selection.kvctl.command("cluster status"))
+        .next("start or remove that node first");
+    Some(failure)
 }

@@ -35,6 +35,7 @@ use kvraft_config::{
 };
 use kvraft_console::{Console, Token};
 use kvraft_control::{ControlError, NodeClient, NodeStatus};
+use kvraft_failure::{Cause, Failure};
 use kvraft_observe::{HttpServer, Registry, TlsMetrics};
 use kvraft_rpc::{Limits, Server, ServerOptions, listen};
 use kvraft_schema::control_capnp::supervisor;
@@ -49,19 +50,30 @@ pub use place::RemoteOptions;
 const ASSUMED_ELECTION_TIMEOUT_MILLIS: u64 = 2_000;
 
 /// Reason why a cluster cannot be used.
-#[derive(Debug, thiserror::Error)]
+#[derive(Debug)]
 pub enum AttachError {
-    /// Lists the reason for each endpoint, on lines of their own.
-    #[error("no node gave its status:{0}")]
-    Unreachable(String),
-    #[error("{}", kvraft_control::ControlError::MayLie)]
-    MayLie,
-    #[error("{0}")]
-    Failed(String),
+    /// No node has given its status, but a later attempt may succeed.
+    Unreachable(Failure),
+    Failed(Failure),
 }
 
 fn failed(error: impl ToString) -> AttachError {
-    AttachError::Failed(error.to_string())
+    AttachError::Failed(Failure::failed(error.to_string()))
+}
+
+/// Explains why none of the `places` has given its status.
+fn without_status(places: &[Rc<Place>]) -> AttachError {
+    let errors = Vec::from_iter(places.iter().filter_map(|place| place.last_error.take()));
+    if let Some(error) = errors.iter().find(|error| matches!(error, ControlError::MayLie)) {
+        let failure = Failure::no_quorum(error.to_string());
+        return AttachError::Failed(failure.caused_by(Cause::NodesMayLie));
+    }
+    let line = |place: &Rc<Place>| format!("\n       {}", place.problem().unwrap_or_default());
+    let lines = String::from_iter(places.iter().map(line));
+    let failure = Failure::no_quorum(format!("no node gave its status:{lines}"))
+        .denied_by(errors.iter().find_map(ControlError::auth_error))
+        .next("a host that waits for the others says why in its log, and at :2381/ready");
+    AttachError::Unreachable(failure)
 }
 
 /// Returns timings with the nodes' longest election timeout, which random faults must outlast.
@@ -108,12 +120,7 @@ impl Attachment {
         let answers = join_all(given.iter().map(|place| place.ask())).await;
         let reports = || given.iter().zip(&answers).filter_map(|(at, it)| Some((at, it.as_ref()?)));
         let Some((first, Answer { report, .. })) = reports().next() else {
-            if given.iter().any(|place| place.may_lie.get()) {
-                return Err(AttachError::MayLie);
-            }
-            let why =
-                |place: &Rc<Place>| format!("\n       {}", place.problem().unwrap_or_default());
-            return Err(AttachError::Unreachable(given.iter().map(why).collect()));
+            return Err(without_status(&given));
         };
         if let Some((other, _)) = reports().find(|(_, it)| it.report.cluster != report.cluster) {
             let (first, other) = (&first.endpoint, &other.endpoint);

@@ -1,6 +1,6 @@
 //! Connections to one endpoint: to its port for clients, and to its control socket.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::process::Stdio;
@@ -46,8 +46,8 @@ pub struct Place {
     /// Address that was tried last.
     pub address: RefCell<Option<Address>>,
     problem: RefCell<Option<String>>,
-    /// True if the node has last said that it belongs to a Byzantine cluster.
-    pub may_lie: Cell<bool>,
+    /// Error with which the node has last answered.
+    pub last_error: RefCell<Option<ControlError>>,
     admin: Mutex<Option<Rc<NodeClient>>>,
     /// Connection to the control socket, and the process that carries it.
     control: Mutex<Option<(Rc<NodeClient>, Child)>>,
@@ -57,8 +57,8 @@ pub struct Place {
 
 impl Place {
     pub fn new(endpoint: Endpoint, options: Rc<RemoteOptions>) -> Place {
-        let (address, problem, may_lie, admin, control, resending) = Default::default();
-        Place { endpoint, options, address, problem, may_lie, admin, control, resending }
+        let (address, problem, last_error, admin, control, resending) = Default::default();
+        Place { endpoint, options, address, problem, last_error, admin, control, resending }
     }
 
     /// Returns the reason why the last request failed, with the endpoint.
@@ -79,12 +79,17 @@ impl Place {
                 // The host may have vanished, and its name may have another address.
                 self.admin.lock().await.take();
             }
-            both.map_err(|error| error.to_string())
+            both.map_err(|error| self.record(error))
         };
         let answer = asked.await;
         self.problem.replace(answer.as_ref().err().cloned());
         let (report, members) = answer.ok()?;
         Some(Answer { report, members })
+    }
+
+    /// Keeps `error` as the last one, and returns its text.
+    fn record(&self, error: ControlError) -> String {
+        self.last_error.borrow_mut().insert(error).to_string()
     }
 
     /// Returns a connection for admin requests.
@@ -100,9 +105,7 @@ impl Place {
             let socket = socket.map_err(|error| error.to_string())?;
             let client =
                 NodeClient::over_client_port("the node".to_owned(), socket, login.as_ref());
-            let client = client.await;
-            self.may_lie.set(matches!(client, Err(ControlError::MayLie)));
-            client.map_err(|error| error.to_string())
+            client.await.map_err(|error| self.record(error))
         };
         let late = |_| format!("no answer within {CONNECT_TIMEOUT:?}");
         let client = timeout(CONNECT_TIMEOUT, connected).await.map_err(late)??;

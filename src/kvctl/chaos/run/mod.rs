@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use super::lint::load;
 use crate::experiment::accept::AcceptArgs;
+use crate::experiment::no_room;
 use crate::experiment::{READY_TIMEOUT, Terminal, Wording, exit_code, on_new_cluster, start};
-use crate::experiment::{no_room, trial_failure};
 use kvraft_cli::Global;
 use kvraft_cli::cluster::engine_options::EngineOptions;
 use kvraft_cli::common::interrupt::Interrupt;
@@ -139,7 +139,7 @@ async fn run(global: &Global, mut command: Run) -> CommandResult {
         let directory = global.cluster().directory()?;
         let running = global.cluster().supervisor().await;
         let hint = "or add --up, which starts a temporary cluster for the scenario";
-        let supervisor = running.map_err(|error| Failure::from(error).next(hint))?;
+        let supervisor = running.map_err(|failure| failure.next(hint))?;
         command.engine.check_existing(&directory)?;
         let status = supervisor.status().await?;
         let nodes: BTreeSet<NodeId> = status.nodes.iter().map(|state| state.node).collect();
@@ -268,8 +268,7 @@ async fn run_scenario(
     let output_files = OutputFiles::choose(&command.files, runs, seed)?;
     let login = global.login.get()?;
     let supervisor = watchdog.directory.supervisor_address();
-    let cluster =
-        RunningCluster::connect(&supervisor, login.clone()).await.map_err(trial_failure)?;
+    let cluster = RunningCluster::connect(&supervisor, login.clone()).await?;
     let workload = scenario_faults::workload(&scenario);
     let options = TrialOptions {
         seed,
@@ -290,7 +289,7 @@ async fn run_scenario(
     };
     // Nothing may be compacted before this check.
     maintenance::check_allowed(&scenario, &cluster.status, command.yes)?;
-    let trial = Trial::start(&cluster, options).await.map_err(trial_failure)?;
+    let trial = Trial::start(&cluster, options).await?;
     let clock = trial.history_handle();
     let faults = ScenarioFaults::start(&scenario, &supervisor, command.yes, login, clock).await?;
     let wording = Wording {

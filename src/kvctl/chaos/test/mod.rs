@@ -24,7 +24,7 @@ use kvraft_cli::output;
 use kvraft_search::{Results, Verdict, search};
 use results::Publication;
 use run_log::RunLog;
-use session::{SearchFailure, Session};
+use session::Session;
 use wording::EarlyEnd;
 
 pub fn job(command: Test) -> Job {
@@ -40,7 +40,7 @@ async fn run(global: &Global, test: Test) -> CommandResult {
     if test.go {
         tokio::select! {
             compiled = program.compile_go(warn_without_hook) => {
-                options.packages = compiled.map_err(session::preparation_failure)?;
+                options.packages = compiled?;
             }
             never = report_compilation() => match never {},
             () = interrupts[0].wait() => return Err(Failure::new(Exit::Interrupted, "interrupted")),
@@ -54,10 +54,7 @@ async fn run(global: &Global, test: Test) -> CommandResult {
     let interrupts = interrupts.into();
     let session = Session { global, program, given: &given, engines, clusters, interrupts };
     let mut results = Results::new(&options);
-    let searched =
-        search(&session, &given, &mut results, &mut |run| log.add(run).map_err(SearchFailure))
-            .await;
-    let searched = searched.map_err(|SearchFailure(failure)| failure);
+    let searched = search(&session, &given, &mut results, &mut |run| log.add(run)).await;
     if let Err(failure) = session.clusters.stop().await {
         // The runs have ended, so their results stand.
         output::warn(failure.message);

@@ -16,8 +16,7 @@ use kvraft_cli::output::Progress;
 use kvraft_control::ClusterStatus;
 use kvraft_kube_apiserver::ApiServer;
 use kvraft_search::{
-    Application, Given, InvalidScenario, MAX_WAITING, PreparationError, RunRecord, RunRequest,
-    Runner, TestProgram, Variables, run,
+    Application, Given, MAX_WAITING, RunRecord, RunRequest, Runner, TestProgram, Variables, run,
 };
 use kvraft_supervisor::engine::EngineSettings;
 use kvraft_supervisor::launch;
@@ -34,9 +33,9 @@ pub struct Session<'t> {
 }
 
 impl Runner for Session<'_> {
-    type Error = SearchFailure;
+    type Error = Failure;
 
-    async fn run(&self, request: &RunRequest) -> Result<RunRecord, SearchFailure> {
+    async fn run(&self, request: &RunRequest) -> Result<RunRecord, Failure> {
         let _progress = Progress::spinner(request.name.to_string());
         let mut interrupt = self.interrupts.borrow_mut().pop().expect("each job has one");
         let wanted = Wanted {
@@ -51,7 +50,7 @@ impl Runner for Session<'_> {
             };
         let record = self.clusters.on_new(wanted, &mut interrupt, work).await;
         self.interrupts.borrow_mut().push(interrupt);
-        record.map_err(SearchFailure)
+        record
     }
 }
 
@@ -106,45 +105,11 @@ impl Session<'_> {
         let supervisor = launch::connect(&cluster.directory).await?;
         let directory = cluster.directory.path();
         let prepared = self.program.prepare(&supervisor, server, request, directory, |client| {
-            let texts = variables(status, client).map_err(SearchFailure)?.into_iter();
+            let texts = variables(status, client)?.into_iter();
             let mut all: Variables = texts.map(|(name, value)| (name, value.into())).collect();
             all.push(("KVRAFT_HOME", cluster.home.path().into()));
             Ok(all)
         });
-        prepared.await.map_err(|SearchFailure(failure)| failure)
-    }
-}
-
-pub fn preparation_failure(error: PreparationError) -> Failure {
-    let failure = Failure::failed(error.to_string());
-    match error {
-        PreparationError::FixedPort(error) => Failure::from(error).with_context("--client-port"),
-        PreparationError::Control(error) => error.into(),
-        PreparationError::Command(_) | PreparationError::SetupNotRun(_) => failure,
-        PreparationError::NoGoTests => failure
-            .next("use `go test ./...`, also for Ginkgo, without -c or -exec")
-            .next("a script around it must find `go` on the PATH, or pass GOFLAGS on"),
-        PreparationError::NotRedirected => failure
-            .next("it needs etcd's clientv3, from 3.3 on, in the program of the tests")
-            .next("call the `go` on the PATH, without -toolexec or -gcflags=all=…"),
-        PreparationError::SetupFailed { last_lines, .. }
-        | PreparationError::NotCompiled { last_lines, .. } => {
-            Failure { log: last_lines.join("\n"), ..failure }
-        }
-    }
-}
-
-/// Failure to which the search converts its own errors.
-pub struct SearchFailure(pub Failure);
-
-impl From<PreparationError> for SearchFailure {
-    fn from(error: PreparationError) -> SearchFailure {
-        SearchFailure(preparation_failure(error))
-    }
-}
-
-impl From<InvalidScenario> for SearchFailure {
-    fn from(error: InvalidScenario) -> SearchFailure {
-        SearchFailure(Failure::failed(format!("a plan is invalid: {error}")))
+        prepared.await
     }
 }

@@ -6,10 +6,10 @@ use tokio::time::{Instant, sleep};
 
 use super::exercise::Exercise;
 use super::operator_actions::{OperatorAction, action_from_event};
-use crate::check::TrialError;
 use kvraft_chaos::{Fault, FaultId, Injection, NodeSelector};
 use kvraft_config::Address;
 use kvraft_control::{ControlError, Event, EventKind, State, SupervisorClient};
+use kvraft_failure::Failure;
 use kvraft_types::{NodeId, Random};
 
 /// Owner of the drill's faults.
@@ -39,7 +39,7 @@ impl HiddenFault {
         duration: Duration,
         yes: bool,
         random: &mut Random,
-    ) -> Result<HiddenFault, TrialError> {
+    ) -> Result<HiddenFault, Failure> {
         let ask = async |it: &SupervisorClient| Ok((it.status().await?, last_event(it).await?));
         let (supervisor, (status, before)) = request_with_retries(address, ask).await?;
         let nodes = status.nodes.iter().filter(|node| node.state == State::Running);
@@ -47,7 +47,7 @@ impl HiddenFault {
             nodes.map(|node| node.node).filter(|node| Some(*node) != status.leader).collect();
         if followers.len() < 2 {
             let why = "a drill needs a leader and at least two followers";
-            return Err(TrialError::NotNow(why.to_owned()));
+            return Err(Failure::failed(why));
         }
         let follower = followers[random.below(followers.len() as u64) as usize];
         let mut injection =
@@ -61,7 +61,7 @@ impl HiddenFault {
                 let ask = async |it: &SupervisorClient| find_unconfirmed_fault(it, before).await;
                 let (supervisor, fault) = request_with_retries(address, ask).await?;
                 let why = || "the supervisor exited before the fault began".to_owned();
-                (supervisor, fault.ok_or_else(|| TrialError::NotNow(why()))?)
+                (supervisor, fault.ok_or_else(|| Failure::failed(why()))?)
             }
             Err(error) => return Err(error.into()),
         };

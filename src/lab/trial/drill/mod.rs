@@ -31,7 +31,6 @@ use tokio::time::Instant;
 use self::exercise::Exercise;
 use self::hidden_fault::{FAULT_OWNER, HiddenFault};
 use self::operator_actions::OperatorAction;
-use super::check::TrialError;
 use super::experiment::{End, ExperimentError, FaultLog, Faults};
 use super::healing::check_healing;
 use super::history_handle::HistoryHandle;
@@ -41,6 +40,7 @@ use super::scenario_runner::TimedMessage;
 use super::workload::Workload;
 use kvraft_config::Address;
 use kvraft_control::{ControlError, SupervisorClient};
+use kvraft_failure::Failure;
 use kvraft_supervisor::launch::{self, Until};
 use kvraft_types::Random;
 
@@ -151,7 +151,7 @@ impl Drill {
     }
 
     /// Injects the fault if it is due. After that, watches the operator.
-    pub async fn advance(&mut self) -> Result<(), TrialError> {
+    pub async fn advance(&mut self) -> Result<(), Failure> {
         if let Some(fault) = &mut self.fault {
             // The next call tries again.
             self.is_repaired = fault.poll().await.unwrap_or(false);
@@ -242,9 +242,7 @@ impl Faults for Drill {
 fn early_end(end: End) -> ExperimentError {
     match end {
         End::Interrupted => ExperimentError::Cancelled { is_healed: true },
-        End::Finished => {
-            TrialError::NotNow("the drill ended before its fault began".to_owned()).into()
-        }
+        End::Finished => Failure::failed("the drill ended before its fault began").into(),
     }
 }
 
@@ -256,16 +254,16 @@ pub async fn cancel(supervisor: &Address) -> Result<(), ControlError> {
 /// Checks that the cluster is healthy, as a drill requires.
 ///
 /// # Errors
-/// [`TrialError::NotNow`] contains the reason if it is not.
-pub async fn check_preconditions(supervisor: &SupervisorClient) -> Result<(), TrialError> {
+/// The failure contains the reason if it is not.
+pub async fn check_preconditions(supervisor: &SupervisorClient) -> Result<(), Failure> {
     let active: Vec<_> = supervisor.faults().await?.iter().map(|it| format!("`{it}`")).collect();
     if !active.is_empty() {
         let active = active.join(", ");
         let why = format!("faults already active: {active}; end them with `chaos heal`");
-        return Err(TrialError::NotNow(why));
+        return Err(Failure::failed(why));
     }
     launch::wait(supervisor, Until::Ready, TIMEOUT, |_| {})
         .await
-        .map_err(|error| TrialError::NotNow(error.to_string()))?;
+        .map_err(|error| Failure::failed(error.to_string()))?;
     Ok(())
 }

@@ -1,12 +1,12 @@
 //! The cluster of an experiment, as it is at the start.
 
-use crate::check::TrialError;
 use crate::connector::Connector;
 use crate::credentials::ClientCredentials;
 use crate::node_endpoints::NodeEndpoints;
 use crate::quota::{NoRoom, QuotaGuard};
 use kvraft_config::{Address, ClusterConfig, ClusterDirectory};
 use kvraft_control::{ClusterStatus, SupervisorClient};
+use kvraft_failure::Failure;
 use kvraft_net::login::Login;
 
 /// Cluster with a supervisor and at least one running node.
@@ -21,11 +21,11 @@ impl RunningCluster {
     pub async fn connect(
         supervisor: &Address,
         login: Option<Login>,
-    ) -> Result<RunningCluster, TrialError> {
+    ) -> Result<RunningCluster, Failure> {
         let status = SupervisorClient::connect(supervisor).await?.status().await?;
         let nodes = NodeEndpoints::running(&status);
         if nodes.is_empty() {
-            return Err(TrialError::Invalid("no node of the cluster is running".to_owned()));
+            return Err(Failure::usage("no node of the cluster is running"));
         }
         let credentials = ClientCredentials::of(&status, login)?;
         Ok(RunningCluster { supervisor: supervisor.clone(), status, nodes, credentials })

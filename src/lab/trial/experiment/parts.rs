@@ -5,11 +5,12 @@ use std::io;
 use std::ops::Range;
 use std::time::Duration;
 
-use crate::check::{TrialCheck, TrialError};
+use crate::check::TrialCheck;
 use crate::injected_fault::InjectedFault;
 use crate::leader_monitor::Leadership;
 use crate::scenario_runner::TimedMessage;
 use kvraft_control::ControlError;
+use kvraft_failure::Failure;
 use kvraft_supervisor::launch::LaunchError;
 use kvraft_text::units::short_duration;
 
@@ -169,7 +170,7 @@ pub enum ExperimentError {
     #[error("the check itself failed: {0}")]
     Checker(tokio::task::JoinError),
     #[error(transparent)]
-    Trial(#[from] TrialError),
+    Trial(#[from] Failure),
     #[error(transparent)]
     Launch(#[from] LaunchError),
     #[error(transparent)]

@@ -9,11 +9,11 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::USERS;
-use crate::check::TrialError;
 use crate::credentials::ClientCredentials;
 use crate::node_endpoints::NodeEndpoints;
 use kvraft_config::replace_file;
 use kvraft_etcd_client::{Client, Error, Kind, Options, Reason};
+use kvraft_failure::Failure;
 use kvraft_kv::auth::{AuthError, ROOT};
 use kvraft_net::login::Login;
 
@@ -46,14 +46,13 @@ impl Accounts {
         operator: &ClientCredentials,
         nodes: &[NodeEndpoints],
         recovery: &Path,
-    ) -> Result<Accounts, TrialError> {
+    ) -> Result<Accounts, Failure> {
         let endpoints = nodes.iter().filter_map(|node| Some(node.grpc?.to_string()));
         let client = operator.etcd_client(endpoints, Options::default().with_timeout(TIMEOUT));
-        let client = client.map_err(TrialError::NotNow)?;
-        let failed = |why| TrialError::NotNow(format!("cannot set up users: {why}"));
-        let denied = |error: Error| TrialError::Denied {
-            message: format!("cannot set up users: {error}"),
-            cause: error.auth_error(),
+        let client = client.map_err(Failure::failed)?;
+        let failed = |why| Failure::failed(format!("cannot set up users: {why}"));
+        let denied = |error: Error| {
+            Failure::failed(format!("cannot set up users: {error}")).denied_by(error.auth_error())
         };
         let leftover = std::fs::read(recovery).ok().and_then(|it| serde_json::from_slice(&it).ok());
         if let Some(record) = leftover {

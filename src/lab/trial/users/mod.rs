@@ -19,13 +19,14 @@ use futures::future::join_all;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::check::{TrialCheck, TrialError, Unmet};
+use super::check::{TrialCheck, Unmet};
 use super::credentials::{ClientCredentials, connect};
 use super::node_endpoints::NodeEndpoints;
 use accounts::Accounts;
 use kvraft_checker::access::{Decision, Grant, Observation, violations};
 use kvraft_client::Consistency;
 use kvraft_control::ClusterStatus;
+use kvraft_failure::Failure;
 use kvraft_net::login::Login;
 use kvraft_text::unix_millis;
 use kvraft_types::Random;
@@ -98,7 +99,7 @@ impl UserTrial {
         operator: Option<Login>,
         recovery: &Path,
         seed: u64,
-    ) -> Result<UserTrial, TrialError> {
+    ) -> Result<UserTrial, Failure> {
         let mut nodes = NodeEndpoints::running(status);
         nodes.retain(|node| node.grpc.is_some());
         let credentials = ClientCredentials::of(status, operator)?;

@@ -4,10 +4,10 @@ use bytes::Bytes;
 
 use super::KEY;
 use super::members::{Members, failed};
-use crate::check::TrialError;
 use kvraft_config::etcd::EtcdSettings;
 use kvraft_control::ClusterStatus;
 use kvraft_etcd_client::{Kind, Reason, pb};
+use kvraft_failure::Failure;
 use kvraft_protocol::KeyValueClient;
 use kvraft_text::units::short_size;
 
@@ -29,13 +29,13 @@ pub struct FullQuota {
 }
 
 /// Returns the size of the values that fill the cluster's quota. Fails if that is too large.
-pub fn value_bytes(status: &ClusterStatus) -> Result<u64, TrialError> {
+pub fn value_bytes(status: &ClusterStatus) -> Result<u64, Failure> {
     let settings = EtcdSettings::read(&status.directory);
-    let settings = settings.map_err(|error| TrialError::NotNow(error.to_string()))?;
+    let settings = settings.map_err(|error| Failure::failed(error.to_string()))?;
     let quotas = status.nodes.iter().filter_map(|node| settings.of_member(node.node).quota());
     match quotas.min() {
         Some(quota @ ..=MAX_QUOTA) => Ok((quota / WRITES).min(MAX_VALUE_BYTES)),
-        _ => Err(TrialError::NotNow(format!(
+        _ => Err(Failure::failed(format!(
             "this drill fills a quota of at most {}; set one with `cluster upgrade \
              --etcd-flag=--quota-backend-bytes=33554432`",
             short_size(MAX_QUOTA)
@@ -45,7 +45,7 @@ pub fn value_bytes(status: &ClusterStatus) -> Result<u64, TrialError> {
 
 impl FullQuota {
     /// Overwrites one key until etcd refuses that.
-    pub async fn cause(members: &Members) -> Result<FullQuota, TrialError> {
+    pub async fn cause(members: &Members) -> Result<FullQuota, Failure> {
         let status = members.status().await?;
         let value = Bytes::from(vec![b'x'; value_bytes(&status)? as usize]);
         let client = members.client(&status)?;
@@ -58,7 +58,7 @@ impl FullQuota {
                 _ => {}
             }
         }
-        Err(TrialError::NotNow(format!("etcd still accepts writes after {MAX_WRITES} to {KEY}")))
+        Err(Failure::failed(format!("etcd still accepts writes after {MAX_WRITES} to {KEY}")))
     }
 
     pub fn value(&self) -> Bytes {
@@ -71,7 +71,7 @@ impl FullQuota {
 }
 
 /// Frees the space as an operator would.
-pub async fn undo(members: &Members) -> Result<(), TrialError> {
+pub async fn undo(members: &Members) -> Result<(), Failure> {
     let client = members.client(&members.status().await?)?;
     let deletion = pb::DeleteRangeRequest { key: KEY.into(), ..Default::default() };
     let revision = client.delete_range(deletion).await.map_err(failed)?.header;

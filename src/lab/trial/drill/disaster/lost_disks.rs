@@ -13,13 +13,13 @@ use std::time::Duration;
 use std::{fs, io};
 
 use super::members::{Members, failed};
-use crate::check::TrialError;
 use crate::drill::cancel;
 use crate::drill::hidden_fault::FAULT_OWNER;
 use kvraft_chaos::{FaultSpec, Injection, NodeFault, NodeSelector};
 use kvraft_config::etcd::{data_directory, has_log};
 use kvraft_config::ignore_not_found;
 use kvraft_control::{Action, SupervisorClient};
+use kvraft_failure::Failure;
 use kvraft_supervisor::launch::with_leader;
 use kvraft_types::{NodeId, Random};
 
@@ -38,7 +38,7 @@ impl LostDisks {
         members: &Members,
         random: Option<&mut Random>,
         duration: Duration,
-    ) -> Result<LostDisks, TrialError> {
+    ) -> Result<LostDisks, Failure> {
         let member_ids = member_ids(members).await?;
         let supervisor = members.supervisor().await?;
         let status = supervisor.status().await?;
@@ -72,18 +72,18 @@ impl LostDisks {
     }
 
     /// Deletes the hidden data, after the operator has replaced it.
-    pub async fn discard(&self, members: &Members) -> Result<(), TrialError> {
+    pub async fn discard(&self, members: &Members) -> Result<(), Failure> {
         self.end_fault(members, &members.supervisor().await?).await?;
         ignore_not_found(fs::remove_dir_all(&self.hidden)).map_err(cannot_move)
     }
 
     /// Gives the nodes their data back, unless the operator has changed the members.
-    pub async fn undo(&self, members: &Members) -> Result<(), TrialError> {
+    pub async fn undo(&self, members: &Members) -> Result<(), Failure> {
         let supervisor = members.supervisor().await?;
         let empty = self.end_fault(members, &supervisor).await?;
         if empty != self.nodes || member_ids(members).await? != self.member_ids {
             let why = "the repair has begun, so the old data cannot return: finish it";
-            return Err(TrialError::NotNow(why.to_owned()));
+            return Err(Failure::failed(why));
         }
         for node in &self.nodes {
             // A failed start leaves a directory without a log.
@@ -102,7 +102,7 @@ impl LostDisks {
         &self,
         members: &Members,
         supervisor: &SupervisorClient,
-    ) -> Result<BTreeSet<NodeId>, TrialError> {
+    ) -> Result<BTreeSet<NodeId>, Failure> {
         let status = supervisor.status().await?;
         let is_empty = |node: &NodeId| !has_log(members.directory.node(*node).path());
         let mut empty = self.nodes.clone();
@@ -117,11 +117,11 @@ impl LostDisks {
     }
 }
 
-async fn member_ids(members: &Members) -> Result<BTreeSet<u64>, TrialError> {
+async fn member_ids(members: &Members) -> Result<BTreeSet<u64>, Failure> {
     let listed = members.client(&members.status().await?)?.member_list(false).await;
     Ok(listed.map_err(failed)?.iter().map(|member| member.id).collect())
 }
 
-fn cannot_move(error: io::Error) -> TrialError {
-    TrialError::NotNow(format!("cannot move a member's data: {error}"))
+fn cannot_move(error: io::Error) -> Failure {
+    Failure::failed(format!("cannot move a member's data: {error}"))
 }

@@ -19,7 +19,6 @@ use self::full_quota::FullQuota;
 use self::lost_disks::LostDisks;
 use self::members::Members;
 use super::{MARGIN, Notice, Score, ScoredDrill, draw_start, early_end};
-use crate::check::TrialError;
 use crate::experiment::cluster::RunningCluster;
 use crate::experiment::{End, ExperimentError, FaultLog, Faults, STAGE_LIMIT};
 use crate::healing::check_healing;
@@ -29,6 +28,7 @@ use crate::scenario_runner::TimedMessage;
 use kvraft_advice::Command;
 use kvraft_chaos::catalog::LastingChange;
 use kvraft_config::ClusterDirectory;
+use kvraft_failure::Failure;
 use kvraft_protocol::KeyValueClient;
 use kvraft_supervisor::consent::Consent;
 use kvraft_types::Random;
@@ -79,15 +79,15 @@ pub const DISASTERS: &[Disaster] = &[
 
 impl Disaster {
     /// Checks that the cluster is fit for this drill.
-    pub fn check(&self, cluster: &RunningCluster, consent: Consent) -> Result<(), TrialError> {
+    pub fn check(&self, cluster: &RunningCluster, consent: Consent) -> Result<(), Failure> {
         let status = &cluster.status;
-        let refuse = |why: &str| Err(TrialError::NotNow(why.to_owned()));
+        let refuse = |why: &str| Err(Failure::failed(why));
         // The repair makes these changes.
         let change = match self.kind {
             Kind::FullQuota => LastingChange::LostHistory,
             Kind::LostDisk | Kind::LostQuorum => LastingChange::Members,
         };
-        consent.check(Some(change)).map_err(|why| TrialError::NotNow(why.to_string()))?;
+        consent.check(Some(change)).map_err(|why| Failure::failed(why.to_string()))?;
         let voters = status.view().voters.len();
         if voters != status.nodes.len() || !status.nodes.iter().all(|node| node.is_ready()) {
             return refuse("this drill needs every node to be a running voter");
@@ -149,7 +149,7 @@ pub struct DisasterDrill {
     is_repaired: bool,
     ended: Option<Instant>,
     /// Reason why the damage could not be undone.
-    remains: Option<TrialError>,
+    remains: Option<Failure>,
 }
 
 impl DisasterDrill {
@@ -175,7 +175,7 @@ impl DisasterDrill {
         }
     }
 
-    async fn strike(&mut self) -> Result<Damage, TrialError> {
+    async fn strike(&mut self) -> Result<Damage, Failure> {
         let kind = self.options.disaster.kind;
         if kind == Kind::FullQuota {
             return FullQuota::cause(&self.members).await.map(Damage::Quota);
@@ -186,7 +186,7 @@ impl DisasterDrill {
     }
 
     /// True if the cluster is as good as before.
-    async fn test_repair(&self, damage: &Damage) -> Result<bool, TrialError> {
+    async fn test_repair(&self, damage: &Damage) -> Result<bool, Failure> {
         let status = self.members.status().await?;
         let voters = status.view().voters;
         let is_ready = |id| status.node(id).is_some_and(|node| node.is_ready());
@@ -202,7 +202,7 @@ impl DisasterDrill {
         Ok(true)
     }
 
-    async fn clean_up(&self, damage: &Damage) -> Result<(), TrialError> {
+    async fn clean_up(&self, damage: &Damage) -> Result<(), Failure> {
         match (damage, self.is_repaired) {
             (Damage::Quota(_), true) => {}
             (Damage::Quota(_), false) => full_quota::undo(&self.members).await?,

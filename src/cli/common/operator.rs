@@ -1,7 +1,5 @@
 //! The user at the terminal, on whose behalf the handle of a cluster acts.
 
-mod notices;
-
 use futures::future::LocalBoxFuture;
 
 use crate::Global;
@@ -9,45 +7,48 @@ use crate::cluster::surveyed::state;
 use crate::common::login_options::LoginOptions;
 use crate::common::tls_options::TlsOptions;
 use crate::common::{confirmation, supervisor_call};
+use crate::failure::Failure;
 use crate::output::{self, Progress};
-use kvraft_advice::Kvctl;
 use kvraft_config::ClusterDirectory;
 use kvraft_control::SupervisorClient;
 use kvraft_etcd_client::survey::SurveyedMember;
-use kvraft_handle::{Activity, Notice, Operator, OperatorError, ProgressLine};
+use kvraft_handle::{Activity, Operator, ProgressLine};
 use kvraft_net::login::Login;
 use kvraft_net::tls::Credentials;
 
 pub struct TerminalOperator {
     login: LoginOptions,
     tls: TlsOptions,
-    kvctl: Kvctl,
 }
 
 impl TerminalOperator {
     pub fn new(global: &Global) -> TerminalOperator {
-        TerminalOperator {
-            login: global.login.clone(),
-            tls: global.tls.clone(),
-            kvctl: global.kvctl(),
-        }
+        TerminalOperator { login: global.login.clone(), tls: global.tls.clone() }
     }
 }
 
 impl Operator for TerminalOperator {
-    fn login(&self) -> Result<Option<Login>, OperatorError> {
-        Ok(self.login.get()?)
+    fn login(&self) -> Result<Option<Login>, Failure> {
+        self.login.get()
     }
 
     fn credentials(
         &self,
         directory: Option<&ClusterDirectory>,
-    ) -> Result<Option<Credentials>, OperatorError> {
-        Ok(self.tls.credentials(directory)?)
+    ) -> Result<Option<Credentials>, Failure> {
+        self.tls.credentials(directory)
     }
 
-    fn notify(&self, notice: Notice) {
-        notices::print(notice, &self.kvctl);
+    fn note(&self, text: &str) {
+        output::note(text);
+    }
+
+    fn warn(&self, text: &str) {
+        output::warn(text);
+    }
+
+    fn show_command(&self, line: &str) {
+        output::command(line);
     }
 
     fn begin(&self, activity: Activity) -> Box<dyn ProgressLine> {
@@ -63,21 +64,19 @@ impl Operator for TerminalOperator {
         &'a self,
         supervisor: &'a SupervisorClient,
         activity: Activity,
-    ) -> LocalBoxFuture<'a, OperatorError> {
-        Box::pin(
-            async move { supervisor_call::follow(supervisor, &activity.to_string()).await.into() },
-        )
+    ) -> LocalBoxFuture<'a, Failure> {
+        Box::pin(async move { supervisor_call::follow(supervisor, &activity.to_string()).await })
     }
 
     fn confirm_removal<'a>(
         &'a self,
         member: &'a SurveyedMember,
-    ) -> LocalBoxFuture<'a, Result<(), OperatorError>> {
+    ) -> LocalBoxFuture<'a, Result<(), Failure>> {
         Box::pin(confirm_removal(member))
     }
 }
 
-async fn confirm_removal(member: &SurveyedMember) -> Result<(), OperatorError> {
+async fn confirm_removal(member: &SurveyedMember) -> Result<(), Failure> {
     if !confirmation::is_typed_by_a_person() {
         return Ok(());
     }
@@ -88,7 +87,7 @@ async fn confirm_removal(member: &SurveyedMember) -> Result<(), OperatorError> {
         member.listed.peer_ur_ls.join(","),
         state(member)
     ));
-    Ok(confirmation::read_answer(|answer| answer == name).await?)
+    confirmation::read_answer(|answer| answer == name).await
 }
 
 impl ProgressLine for Progress {
