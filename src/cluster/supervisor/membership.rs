@@ -115,7 +115,9 @@ impl Membership {
             _ => {}
         }
         let role = if learner { MemberRole::Learner } else { MemberRole::Voter };
-        self.nodes.update(id, |node| node.joins_as = Some(role));
+        if !self.nodes.members.borrow().voters.contains(&id) {
+            self.nodes.update(id, |node| node.joins_as = Some(role));
+        }
         let request = Request { nodes: &self.nodes, node: id, deadline };
         let leader = self.add_to_log(&request, role).await?;
         self.start(&request).await?;

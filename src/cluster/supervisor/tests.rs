@@ -15,7 +15,7 @@ use crate::state::StateFile;
 use kvraft_config::{ClusterConfig, ClusterDirectory};
 use kvraft_control::{Action, NodeStatus, Role, State};
 use kvraft_observe::Registry;
-use kvraft_types::{NodeId, Term};
+use kvraft_types::{LogIndex, NodeId, Term};
 
 pub fn leader(voters: &[u64], learners: &[u64], outgoing: &[u64]) -> NodeStatus {
     let ids = |ids: &[u64]| ids.iter().map(|id| NodeId(*id)).collect::<Vec<_>>();
@@ -71,4 +71,23 @@ fn the_responding_leader_of_the_latest_term_leads() {
     assert_eq!([part.current(), part.view().leader], [None; 2]);
     part.update_leader();
     assert_eq!(part.current(), Some(NodeId(2)));
+}
+
+#[test]
+fn the_most_advanced_report_says_who_joins_and_who_leaves() {
+    use kvraft_control::MembershipIntent::{Joining, Leaving, Member};
+    let (nodes, _, _home) = three_nodes();
+    nodes.cluster.state_mut().reserve(&nodes.cluster.directory, NodeId(0)).unwrap();
+    let standings = |voters: &[u64], learners: &[u64], last_member, commit_index| {
+        let mut report = leader(voters, learners, &[]);
+        report.last_member = NodeId(last_member);
+        report.commit_index = LogIndex(commit_index);
+        nodes.note_members(&report);
+        [3, 4].map(|id| nodes.standing(NodeId(id)))
+    };
+    assert_eq!(standings(&[], &[], 0, 0), [Member, Joining], "no node knows any members");
+    assert_eq!(standings(&[1, 2, 3], &[], 3, 5), [Member, Joining]);
+    assert_eq!(standings(&[1, 2, 3], &[4], 4, 6), [Member, Member]);
+    assert_eq!(standings(&[1, 2, 3], &[], 3, 2), [Member, Member], "this log has lost its end");
+    assert_eq!(standings(&[1, 2], &[], 4, 9), [Leaving, Leaving]);
 }

@@ -238,7 +238,9 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
         router.quota.maintain_alarm(cx);
         self.publisher.publish(cx).into_iter().for_each(|write| router.accept(cx, write));
         router.lessor.revoke_outdated(cx).into_iter().for_each(|write| router.accept(cx, write));
-        if let Some(waiting) = router.membership.take_due(cx) {
+        router.guard.retry(cx);
+        self.run_core();
+        if let Some(waiting) = self.router.membership.take_due(&mut self.cx) {
             for request_id in waiting {
                 let Self { cx, router, driver, .. } = self;
                 router.membership.begin(cx, &mut router.admin, &driver.core.status(), request_id);

@@ -116,7 +116,7 @@ impl Membership {
             configuration: &cx.configuration,
             cluster_info: cx.state.cluster_info(),
             reach: &self.reach,
-            roster: roster(cx, status),
+            roster: roster(cx, status, Instant::default()),
         };
         // An uncommitted change may still be undone, so no decision may rest on it.
         if cx.configuration != cx.state.configuration || !cx.configuration.outgoing.is_empty() {
@@ -188,7 +188,7 @@ impl Membership {
 
 /// Promotes an enlisted learner that seems to have caught up. The core makes the final decision.
 pub(super) fn promote_enlisted(cx: &mut Context<impl Consensus>, status: &Status) {
-    let roster = roster(cx, status);
+    let roster = roster(cx, status, Instant::default());
     let has_caught_up = |node: &NodeId| {
         roster.member(*node).is_some_and(|member| member.absence.is_none())
             && status.peers.get(node).is_some_and(|peer| peer.match_index >= status.commit_index)

@@ -12,7 +12,7 @@ use super::latency_samples::MAX_SAMPLES;
 use super::lessor::Lessor;
 use super::member_requests::Membership;
 use super::pending::{Origin, PendingRequest, Stage};
-use super::quorum_guard::Objection;
+use super::quorum_guard::{Objection, QuorumGuard};
 use super::quota::QuotaGuard;
 use super::result_window::ResultWindow;
 use super::start_barrier::StartBarrier;
@@ -35,6 +35,7 @@ pub struct Router {
     pub lessor: Lessor,
     pub admin: AdminRequests,
     pub membership: Membership,
+    pub guard: QuorumGuard,
 }
 
 impl Router {
@@ -48,6 +49,7 @@ impl Router {
             lessor,
             admin,
             membership,
+            guard: QuorumGuard::default(),
         }
     }
 
@@ -174,15 +176,17 @@ impl Router {
         }
     }
 
-    /// Refuses a change of the members that the guard has kept from the core.
+    /// Handles a change of the members that the guard has kept from the core.
     pub fn change_refused(
         &mut self,
         cx: &mut Context<impl Consensus>,
         request_id: RequestId,
         objection: Objection,
     ) {
-        let Objection::NoQuorum(absent) = objection else {
-            return self.refused(cx, request_id, Refusal::ChangeUnderWay);
+        let absent = match objection {
+            Objection::Held => return,
+            Objection::Busy => return self.refused(cx, request_id, Refusal::ChangeUnderWay),
+            Objection::NoQuorum(absent) => absent,
         };
         if let Some(request) = self.admin.take_client_request(request_id) {
             let refused = MemberResult::Refused(MemberRefusal::Unhealthy);

@@ -6,8 +6,7 @@ use std::time::Duration;
 use kvraft_consensus::MembershipChange::{AddLearner, Demote, Promote, Remove};
 use kvraft_kv::{Command, Operation};
 use kvraft_protocol::{
-    AdminRequest, AdminResult, LeaseRequest, MemberRefusal, MemberRequest, MemberResult, Request,
-    Response,
+    AdminRequest, AdminResult, LeaseRequest, MemberRequest, MemberResult, Request, Response,
 };
 use kvraft_replica::Event;
 use kvraft_sim::schedule::{SimFault, Target};
@@ -79,11 +78,11 @@ fn no_request_takes_the_vote_of_a_member_that_the_quorum_needs() -> TestResult {
         assert!(message.contains(&format!("node {dead} does not answer")), "{message}");
         assert!(message.contains(&format!("node {full} is behind")), "{message}");
     }
-    let remove = |node| Request::Member(MemberRequest::Remove { node });
-    let refused = Response::Member(MemberResult::Refused(MemberRefusal::Unhealthy));
-    assert_eq!(world.ask(node, remove(node))?, refused);
     for node in [dead, full] {
-        assert_eq!(world.ask(leader, remove(node))?, Response::Member(MemberResult::Done { node }));
+        let changes = vec![Remove { node }];
+        let ticket = world.order(leader, AdminRequest::ChangeMembership { changes })?;
+        let result = world.outcome(ticket)?;
+        assert!(matches!(result, AdminResult::Done(_)), "{result:?}");
     }
     Ok(())
 }
@@ -101,4 +100,18 @@ fn a_new_voter_is_enlisted_in_the_log() -> TestResult {
     let state = world.replica(leader).and_then(|replica| replica.state()).unwrap();
     assert!(state.cluster_info().member(node).is_some_and(|member| member.is_enlisted));
     Ok(())
+}
+
+#[test]
+fn a_voter_that_has_just_died_does_not_count() -> TestResult {
+    let mut world = World::at_latest_version(3, 35)?;
+    let leader = world.leader()?;
+    let [dead, node] = [0, 1].map(|offset| NodeId((leader.0 + offset) % 3 + 1));
+    world.crash(dead)?;
+    world.idle(Duration::from_millis(10))?;
+    let changes = vec![Remove { node }];
+    let ticket = world.order(leader, AdminRequest::ChangeMembership { changes })?;
+    let result = world.outcome(ticket)?;
+    assert!(matches!(result, AdminResult::Refused { .. }), "{result:?}");
+    world.write(3)
 }

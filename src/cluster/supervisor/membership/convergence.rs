@@ -43,7 +43,7 @@ impl Membership {
                 && self.admin.wait_for_commit(&leader, deadline).await
                 && self.is_followed(&leader)
                 && self.record_committed(&leader)
-                // A request in progress takes these steps itself.
+                // A request in progress may be starting or stopping a node.
                 && let Ok(_turn) = self.lock.try_lock()
             {
                 for id in self.nodes.ids() {
@@ -93,19 +93,23 @@ impl Membership {
 
     /// Takes the next step for node `id`, according to the committed members of `leader`.
     async fn follow(&self, id: NodeId, leader: &NodeStatus) -> Result<(), GoalError> {
-        let joining = self.nodes.get(id).and_then(|node| Some((node.joins_as?, node.start)));
+        let Some((joins_as, starts)) = self.nodes.get(id).map(|node| (node.joins_as, node.start))
+        else {
+            return Ok(());
+        };
+        let has_run = self.cluster.state().nodes.get(&id).is_some_and(|record| record.initialised);
         let is_ready = self.nodes.report(id).is_some_and(|report| report.ready);
-        match joining {
+        // An etcd may have added the node while another one was being stopped.
+        let is_still_leaving = self.nodes.standing(id) == MembershipIntent::Leaving;
+        match joins_as {
             _ if self.cluster.check_up().is_err() => {}
-            _ if self.nodes.is_removed(id, leader) => {
+            _ if self.nodes.is_removed(id, leader) && is_still_leaving => {
                 self.retire(id, ClusterEvent::MemberRemoved).await?;
             }
             _ if !leader.is_member(id) => {}
-            Some((_, 0)) if self.nodes.process(id).is_none() => {
-                self.nodes.transition(id, |node, _| node.up());
-            }
+            _ if !has_run && starts == 0 => self.nodes.transition(id, |node, _| node.up()),
             // etcd's log has no entry that makes the leader promote a learner.
-            Some((MemberRole::Voter, _)) if is_ready && !leader.voters.contains(&id) => {
+            Some(MemberRole::Voter) if is_ready && !leader.voters.contains(&id) => {
                 let changes = vec![MembershipChange::Promote { node: id }];
                 let request = AdminRequest::ChangeMembership { changes };
                 let _ = self.admin.send(leader.node, &request, RETRY_INTERVAL).await;

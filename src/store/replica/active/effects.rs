@@ -4,7 +4,7 @@ use super::ActiveReplica;
 use crate::repair_responder::ReadRecipient;
 use crate::snapshot_notice::SnapshotNotice;
 use crate::start_barrier::StartBarrier;
-use crate::{Fatal, Observation, Output, quorum_guard};
+use crate::{Fatal, Observation, Output};
 use kvraft_consensus::{Consensus, Effect, Entry, Input, Payload, Persist};
 use kvraft_kv::auth::EntryResult;
 use kvraft_storage::{Disk, LogEvent, set_aside};
@@ -19,7 +19,8 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
     pub(super) fn run_core(&mut self) {
         while let Some(input) = self.cx.inputs.pop_front() {
             if let Input::ChangeMembership { ticket, changes } = &input
-                && let Err(objection) = quorum_guard::check(&self.cx, self.core(), changes)
+                && let Err(objection) =
+                    self.router.guard.check(&self.cx, &self.driver.core, *ticket, changes)
             {
                 self.router.change_refused(&mut self.cx, *ticket, objection);
                 continue;
