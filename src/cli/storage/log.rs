@@ -222,7 +222,7 @@ fn directory(global: &Global, what: &str) -> Result<PathBuf, Failure> {
 }
 
 fn record_row(record: &InspectedRecord<'_>) -> RecordRow {
-    let InspectedRecord { file, offset, kind, term, index, bytes } = *record;
+    let InspectedRecord { file, offset, kind, term, index, bytes, .. } = *record;
     RecordRow { file: file.to_owned(), offset, kind, term, index, bytes }
 }
 

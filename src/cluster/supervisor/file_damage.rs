@@ -12,7 +12,7 @@ use std::path::Path;
 
 use kvraft_chaos::catalog::{Corruption, Damage, LogFile};
 use kvraft_storage::ReadOnlyDisk;
-use kvraft_storage::inspect::{InspectedRecord, Inspection, inspect_with_group_ends};
+use kvraft_storage::inspect::{InspectedRecord, Inspection, inspect};
 use kvraft_storage::required_end::{END_FILE, EndMarker, LogEnd};
 use kvraft_types::LogIndex;
 
@@ -67,19 +67,24 @@ pub(super) fn damage_file(
     };
     let mut entries: Vec<Candidate> = Vec::new();
     let mut before_mark = 0;
-    let mut see = |record: &InspectedRecord<'_>, group_end| match record.kind {
+    let mut see = |record: &InspectedRecord<'_>| match record.kind {
         "noop" | "command" => {
             let file = record.file.to_owned();
             let offset = record.offset + (random >> 40) % record.bytes.max(1) as u64;
-            entries.push(Candidate { file, offset, index: record.index, group_end });
+            entries.push(Candidate {
+                file,
+                offset,
+                index: record.index,
+                group_end: record.group_end,
+            });
         }
         // A node that forgets its peers has nobody to ask.
         "configuration" if corruption.loses_end() => (entries, before_mark) = (Vec::new(), 0),
         "snapshot-mark" => before_mark = entries.len(),
         _ => {}
     };
-    let seen = inspect_with_group_ends(open()?, &mut see)
-        .map_err(|error| DamageError::Unreadable(error.to_string()))?;
+    let seen =
+        inspect(open()?, &mut see).map_err(|error| DamageError::Unreadable(error.to_string()))?;
     if let Some(number) = segment {
         let count = seen.segments.len();
         let chosen = usize::try_from(number).ok().and_then(|number| seen.segments.get(number));
@@ -170,7 +175,6 @@ mod tests {
     use kvraft_config::Durability;
     use kvraft_consensus::raft::HardState;
     use kvraft_consensus::{Configuration, Entry, Payload, Persist};
-    use kvraft_storage::inspect::{Inspection, inspect};
     use kvraft_storage::{FileDisk, Identity, LogOptions, SegmentLog};
     use kvraft_types::{ClusterId, Instant, NodeId, Term, WriteId};
 

@@ -116,14 +116,6 @@ pub fn inspect(
     within(directory, || LogSummary::from(recovered, format).map_err(RewriteError::Failed))
 }
 
-/// Like [`replay`], but changes no file.
-pub(crate) fn view_state(
-    directory: &Path,
-    identity: Identity,
-) -> Result<StateMachine, OfflineError> {
-    within(directory, || open_read_only(directory, identity)?.replay())
-}
-
 /// True if a part of the log in `directory` is lost for good, unless peers supply it.
 pub(crate) fn is_unreadable(directory: &Path) -> bool {
     let found = read_only_disk(directory).and_then(|disk| inspect::inspect(disk, &mut |_| {}));
@@ -203,7 +195,7 @@ pub(crate) fn recovered_state(
 
 /// Returns the state after all entries of the log in `directory`.
 pub(crate) fn replay(directory: &Path, identity: Identity) -> Result<StateMachine, OfflineError> {
-    within(directory, || open(directory, identity)?.replay())
+    within(directory, || open_read_only(directory, identity)?.replay())
 }
 
 /// Recovers the log in `directory` without a new cluster id. `mark` describes the new entry.

@@ -72,6 +72,8 @@ pub struct InspectedRecord<'a> {
     pub index: LogIndex,
     /// Length of the payload in bytes.
     pub bytes: usize,
+    /// Offset at which the record's group ends.
+    pub group_end: u64,
 }
 
 /// Inspects the log on `disk`, and passes each record to `visit`.
@@ -80,16 +82,8 @@ pub struct InspectedRecord<'a> {
 /// Fails if there is no log or if the disk fails. Damage in an existing log is not an error, but
 /// part of the result.
 pub fn inspect<D: Disk>(
-    disk: D,
-    visit: &mut dyn FnMut(&InspectedRecord<'_>),
-) -> Result<Inspection, LogError> {
-    inspect_with_group_ends(disk, &mut |record, _| visit(record))
-}
-
-/// Same as [`inspect`], but `visit` also gets the offset at which the record's group ends.
-pub fn inspect_with_group_ends<D: Disk>(
     mut disk: D,
-    visit: &mut dyn FnMut(&InspectedRecord<'_>, u64),
+    visit: &mut dyn FnMut(&InspectedRecord<'_>),
 ) -> Result<Inspection, LogError> {
     let Outcome::Files(files) = disk.execute(Operation::List)? else {
         return Err(LogError::NotInitialised);
@@ -136,7 +130,7 @@ fn walk<D: Disk>(
     header: &SegmentHeader,
     file: &str,
     length: u64,
-    visit: &mut dyn FnMut(&InspectedRecord<'_>, u64),
+    visit: &mut dyn FnMut(&InspectedRecord<'_>),
 ) -> Result<InspectedSegment, LogError> {
     let mut segment = InspectedSegment {
         file: file.to_owned(),
@@ -150,14 +144,14 @@ fn walk<D: Disk>(
     };
     let mut reader = SegmentReader::new(disk, header.identity, header.sequence, file, length);
     reader.walk(&mut |part| {
-        let Some(next) = part.next else { return };
+        let Some(group_end) = part.next else { return };
         segment.groups += u64::from(part.is_complete);
-        segment.end = next;
+        segment.end = group_end;
         for record in &part.records {
             segment.entries += u64::from(matches!(record.kind, RecordKind::Entry(_)));
             let (kind, bytes) = (kind(record.kind), record.length);
             let (offset, term, index) = (record.offset, record.term, record.index);
-            visit(&InspectedRecord { file, offset, kind, term, index, bytes }, next);
+            visit(&InspectedRecord { file, offset, kind, term, index, bytes, group_end });
         }
     })?;
     Ok(segment)

@@ -20,9 +20,9 @@
 //! A damaged log is refused. If it is known which entries are damaged, the damage is localised
 //! instead (`damage`) and repaired with the help of peers (`repair`). Otherwise the log has
 //! [lost its end](lost_end). A damaged snapshot is replaced ([`snapshot_repair`]). What a repair
-//! gives up is [set aside](set_aside), and a [`salvage`] can still use it. If another
-//! program deletes or changes the files of a running log, the disk [notices](file_disk::watch) it,
-//! and the log is [written again](mod@rewrite).
+//! gives up is [set aside](set_aside), and a [`salvage`] can still use it. If another program
+//! deletes or changes the files of a running log, the disk [notices](file_disk::watch) it, and the
+//! log is [written again](mod@rewrite).
 //!
 //! Other modules decide *when* to truncate or compact the log (the core), and fetch damaged entries
 //! from peers (the replica).

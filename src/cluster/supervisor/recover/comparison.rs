@@ -92,7 +92,7 @@ impl ExaminedLog {
         let mut data = None;
         let found = offline_log::inspect(log, identity, hard_state_format()).and_then(|summary| {
             let has_all_entries = summary.term_at(LogIndex(1)).is_some();
-            match offline_log::view_state(log, identity) {
+            match offline_log::replay(log, identity) {
                 Ok(machine) => data = Some(DataDigest::of(machine)),
                 // A node replaces a damaged snapshot by replaying its log.
                 Err(error) if is_snapshot_damage(&error) && !has_all_entries => return Err(error),

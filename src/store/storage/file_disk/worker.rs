@@ -318,19 +318,20 @@ impl Worker {
     /// Without space for the copy, the segment stays as it is.
     fn replace_by_reserved_copy(&mut self, name: &str) -> Result<(), IoFailure> {
         let (path, temporary) = (self.directory.join(name), self.directory.join(HEALED_FILE));
-        let mut copy = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary);
-        let copied = copy.as_mut().is_ok_and(|copy| {
-            let copied = overwrite_in_place(copy)
-                .and_then(|()| io::copy(&mut File::open(&path)?, copy))
-                .and_then(|_| copy.sync_all());
-            copied.is_ok() && std::fs::rename(&temporary, &path).is_ok()
-        });
-        if !copied {
-            let _ = std::fs::remove_file(temporary);
+        let replace = || {
+            let mut options = OpenOptions::new();
+            let mut copy = options.write(true).create_new(true).mode(0o600).open(&temporary)?;
+            overwrite_in_place(&copy)?;
+            io::copy(&mut File::open(&path)?, &mut copy)?;
+            copy.sync_all()?;
+            std::fs::rename(&temporary, &path).map(|()| copy)
+        };
+        let Ok(copy) = replace() else {
+            let _ = std::fs::remove_file(&temporary);
             return Ok(());
-        }
+        };
         self.open.retain(|(open, _)| open != name);
-        self.ledger.insert(name, &copy?.metadata()?);
+        self.ledger.insert(name, &copy.metadata()?);
         self.handle.0.sync_all().map_err(IoFailure::Sync)
     }
 
