@@ -11,8 +11,10 @@ use crate::common::job::{Job, Needs};
 use crate::common::node_or_directory;
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::output::{self, Format, Table};
-use kvraft_storage::inspect::{InspectedRecord, Inspection, inspect};
-use kvraft_storage::{LogError, ReadOnlyDisk};
+use kvraft_storage::inspect::{
+    InspectedRecord, InspectedSegment, InspectedSnapshot, Inspection, inspect,
+};
+use kvraft_storage::{DamagedEntry, LogError, ReadOnlyDisk};
 use kvraft_types::{LogIndex, NodeId, Term};
 
 /// Maximum number of attempts. A running node creates and deletes segments during the inspection.
@@ -102,52 +104,13 @@ struct LogOutput {
     snapshot_term: Option<Term>,
     unfinished_bytes: u64,
     refused: Option<String>,
-    segments: Vec<SegmentRow>,
-    snapshots: Vec<SnapshotRow>,
-    damage: Vec<DamageRow>,
+    segments: Vec<InspectedSegment>,
+    snapshots: Vec<InspectedSnapshot>,
+    damage: Vec<DamagedEntry>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    records: Option<Vec<RecordRow>>,
+    records: Option<Vec<InspectedRecord>>,
     #[serde(skip)]
     is_damaged: bool,
-}
-
-#[derive(Serialize)]
-struct SegmentRow {
-    file: String,
-    sequence: u64,
-    version: u32,
-    first_index: LogIndex,
-    length: u64,
-    end: u64,
-    groups: u64,
-    entries: u64,
-}
-
-#[derive(Serialize)]
-struct SnapshotRow {
-    file: String,
-    index: LogIndex,
-    term: Term,
-    bytes: u64,
-    damage: Option<String>,
-}
-
-#[derive(Serialize)]
-struct DamageRow {
-    index: LogIndex,
-    term: Option<Term>,
-    file: String,
-    offset: u64,
-}
-
-#[derive(Serialize)]
-struct RecordRow {
-    file: String,
-    offset: u64,
-    kind: &'static str,
-    term: Term,
-    index: LogIndex,
-    bytes: usize,
 }
 
 pub fn job(global: &Global, command: Log) -> Job {
@@ -174,10 +137,10 @@ fn run(global: &Global, command: Log) -> CommandResult {
     let mut attempts = 1;
     let inspection = loop {
         records.clear();
-        let mut visit = |record: &InspectedRecord<'_>| {
+        let mut visit = |record: &InspectedRecord| {
             let wanted = range.as_ref().is_some_and(|range| range.contains(&record.index.0));
             if wanted && records.len() < MAX_RECORDS {
-                records.push(record_row(record));
+                records.push(record.clone());
             }
         };
         let view = ReadOnlyDisk::open(&directory).map_err(|e| Failure::failed(e.to_string()))?;
@@ -221,15 +184,10 @@ fn directory(global: &Global, what: &str) -> Result<PathBuf, Failure> {
     })
 }
 
-fn record_row(record: &InspectedRecord<'_>) -> RecordRow {
-    let InspectedRecord { file, offset, kind, term, index, bytes, .. } = *record;
-    RecordRow { file: file.to_owned(), offset, kind, term, index, bytes }
-}
-
 fn build_output(
     directory: PathBuf,
     found: Inspection,
-    records: Option<Vec<RecordRow>>,
+    records: Option<Vec<InspectedRecord>>,
 ) -> LogOutput {
     let recovered = found.recovered.as_ref().ok();
     let metadata = recovered.map(|(recovered, _)| &recovered.snapshot);
@@ -244,43 +202,11 @@ fn build_output(
         snapshot_term: metadata.map(|metadata| metadata.term),
         unfinished_bytes: torn_tail.map_or(0, |torn_tail| torn_tail.bytes),
         refused: found.recovered.as_ref().err().map(ToString::to_string),
-        segments: found.segments.into_iter().map(segment_row).collect(),
-        snapshots: found.snapshots.into_iter().map(snapshot_row).collect(),
-        damage: found.damaged.into_iter().map(damage_row).collect(),
+        segments: found.segments,
+        snapshots: found.snapshots,
+        damage: found.damaged,
         records,
         is_damaged: found.is_damaged,
-    }
-}
-
-fn segment_row(seen: kvraft_storage::inspect::InspectedSegment) -> SegmentRow {
-    SegmentRow {
-        file: seen.file,
-        sequence: seen.sequence,
-        version: seen.version,
-        first_index: seen.first_index,
-        length: seen.length,
-        end: seen.end,
-        groups: seen.groups,
-        entries: seen.entries,
-    }
-}
-
-fn snapshot_row(seen: kvraft_storage::inspect::InspectedSnapshot) -> SnapshotRow {
-    SnapshotRow {
-        file: seen.file,
-        index: seen.index,
-        term: seen.term,
-        bytes: seen.bytes,
-        damage: seen.damage,
-    }
-}
-
-fn damage_row(damaged: kvraft_storage::DamagedEntry) -> DamageRow {
-    DamageRow {
-        index: damaged.index,
-        term: damaged.term,
-        file: damaged.file,
-        offset: damaged.offset,
     }
 }
 

@@ -67,9 +67,9 @@ pub(super) fn damage_file(
     };
     let mut entries: Vec<Candidate> = Vec::new();
     let mut before_mark = 0;
-    let mut see = |record: &InspectedRecord<'_>| match record.kind {
+    let mut see = |record: &InspectedRecord| match record.kind {
         "noop" | "command" => {
-            let file = record.file.to_owned();
+            let file = record.file.clone();
             let offset = record.offset + (random >> 40) % record.bytes.max(1) as u64;
             entries.push(Candidate {
                 file,

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use serde::Serialize;
 
 use kvraft_consensus::{Configuration, Entry, SnapshotChunk, SnapshotMetadata};
 use kvraft_known_bugs::EnabledBug;
@@ -61,7 +62,7 @@ pub struct Recovered {
 }
 
 /// Entry that the log has but that cannot be read.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct DamagedEntry {
     pub index: LogIndex,
     /// Term of the entry, if the records around it determine it.

@@ -8,6 +8,8 @@
 //! tail and is reported as one. A segment that was opened or deleted after the files were listed
 //! looks like a missing one; the caller should then try again.
 
+use serde::Serialize;
+
 use kvraft_consensus::SnapshotMetadata;
 use kvraft_types::{LogIndex, Term};
 
@@ -37,7 +39,7 @@ pub struct Inspection {
 }
 
 /// Segment file.
-#[derive(Debug)]
+#[derive(Debug, Serialize)]
 pub struct InspectedSegment {
     pub file: String,
     pub sequence: u64,
@@ -52,7 +54,7 @@ pub struct InspectedSegment {
 }
 
 /// Snapshot file. The one from which the log continues is listed even if it is missing.
-#[derive(Debug)]
+#[derive(Debug, Serialize)]
 pub struct InspectedSnapshot {
     pub file: String,
     pub index: LogIndex,
@@ -63,9 +65,9 @@ pub struct InspectedSnapshot {
 }
 
 /// Record, as passed to the caller.
-#[derive(Debug)]
-pub struct InspectedRecord<'a> {
-    pub file: &'a str,
+#[derive(Clone, Debug, Serialize)]
+pub struct InspectedRecord {
+    pub file: String,
     pub offset: u64,
     pub kind: &'static str,
     pub term: Term,
@@ -73,6 +75,7 @@ pub struct InspectedRecord<'a> {
     /// Length of the payload in bytes.
     pub bytes: usize,
     /// Offset at which the record's group ends.
+    #[serde(skip)]
     pub group_end: u64,
 }
 
@@ -83,7 +86,7 @@ pub struct InspectedRecord<'a> {
 /// part of the result.
 pub fn inspect<D: Disk>(
     mut disk: D,
-    visit: &mut dyn FnMut(&InspectedRecord<'_>),
+    visit: &mut dyn FnMut(&InspectedRecord),
 ) -> Result<Inspection, LogError> {
     let Outcome::Files(files) = disk.execute(Operation::List)? else {
         return Err(LogError::NotInitialised);
@@ -130,7 +133,7 @@ fn walk<D: Disk>(
     header: &SegmentHeader,
     file: &str,
     length: u64,
-    visit: &mut dyn FnMut(&InspectedRecord<'_>),
+    visit: &mut dyn FnMut(&InspectedRecord),
 ) -> Result<InspectedSegment, LogError> {
     let mut segment = InspectedSegment {
         file: file.to_owned(),
@@ -151,6 +154,7 @@ fn walk<D: Disk>(
             segment.entries += u64::from(matches!(record.kind, RecordKind::Entry(_)));
             let (kind, bytes) = (kind(record.kind), record.length);
             let (offset, term, index) = (record.offset, record.term, record.index);
+            let file = file.to_owned();
             visit(&InspectedRecord { file, offset, kind, term, index, bytes, group_end });
         }
     })?;
