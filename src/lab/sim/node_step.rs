@@ -187,7 +187,7 @@ impl<C: SimulatedCore> Simulation<C> {
     }
 
     /// Processes an event, or queues it until its node resumes.
-    pub(crate) fn offer(&mut self, node_index: usize, event: Event<C::Message>) -> PropertyResult {
+    pub fn offer(&mut self, node_index: usize, event: Event<C::Message>) -> PropertyResult {
         let node = &mut self.nodes[node_index];
         if node.paused == 0 {
             return self.turn(node_index, event);

@@ -361,11 +361,7 @@ impl World {
 impl World {
     /// Passes an event to `id`, or queues it if the node is paused.
     pub fn turn(&mut self, id: NodeId, event: Event<Message>) -> TestResult {
-        if self.node(id).paused > 0 {
-            self.node(id).keep(event);
-            return Ok(());
-        }
-        self.drive(|sim| sim.turn(index(id), event))
+        self.drive(|sim| sim.offer(index(id), event))
     }
 
     /// Sends the request of a client to `id`.
