@@ -2,7 +2,7 @@
 //!
 //! This table passes each request to the replica under a unique ID, and keeps a slot for the
 //! response, which arrives some turns later. It also limits the requests in flight: their number
-//! per connection, their total number, and their memory, which counts against the node's budget.
+//! per connection, and their memory, which counts against the node's budget.
 //! Beyond these limits the client is told "busy, retry after …" at once, before anything is stored
 //! for it.
 //!
@@ -48,19 +48,8 @@ mod own_sessions;
 mod write_counts;
 mod write_gate;
 
-/// Limits for the requests in flight, including writes that wait.
-#[derive(Clone, Copy, Debug)]
-pub struct InFlightLimits {
-    pub requests: usize,
-    pub requests_of_one_connection: usize,
-    pub bytes: usize,
-}
-
-impl Default for InFlightLimits {
-    fn default() -> InFlightLimits {
-        InFlightLimits { requests: 16_384, requests_of_one_connection: 4096, bytes: 256 << 20 }
-    }
-}
+/// Maximum number of requests in flight on one connection, including writes that wait.
+const MAX_OF_CONNECTION: usize = 4096;
 
 /// Retry delay returned when too many requests are in flight.
 const RETRY_AFTER_MILLIS: u32 = 20;
@@ -83,11 +72,9 @@ enum Slot {
 #[derive(Debug)]
 pub struct InFlightRequests {
     inbox: Rc<Arrivals>,
-    limits: InFlightLimits,
     slots: RefCell<Vec<(u32, Slot)>>,
     free: RefCell<Vec<u32>>,
     waiting: Cell<usize>,
-    bytes: Cell<usize>,
     pub(crate) budget: Arc<MemoryBudget>,
     pub(crate) pacer: Pacer,
     write_gate: Rc<WriteGate>,
@@ -114,15 +101,13 @@ impl ConnectionShare {
 
 impl InFlightRequests {
     /// Creates a table that passes requests to `inbox`.
-    pub fn new<C: WireFormat>(inbox: Rc<Inbox<C>>, limits: InFlightLimits) -> InFlightRequests {
+    pub fn new<C: WireFormat>(inbox: Rc<Inbox<C>>, budget: Arc<MemoryBudget>) -> InFlightRequests {
         InFlightRequests {
             inbox: inbox.arrivals(),
-            limits,
             slots: RefCell::default(),
             free: RefCell::default(),
             waiting: Cell::new(0),
-            bytes: Cell::new(0),
-            budget: MemoryBudget::new(usize::MAX),
+            budget,
             pacer: Pacer::default(),
             write_gate: Rc::default(),
             closed: Cell::new(false),
@@ -130,10 +115,6 @@ impl InFlightRequests {
             own_sessions: OwnSessions::default(),
             leader_term: watch::Sender::default(),
         }
-    }
-
-    pub(crate) fn with_budget(self, budget: Arc<MemoryBudget>) -> InFlightRequests {
-        InFlightRequests { budget, ..self }
     }
 
     /// Reserves the memory of a response. If there is none, returns the response that says so. That
@@ -201,9 +182,8 @@ impl InFlightRequests {
         };
         share.waiting.set(share.waiting.get() + 1);
         self.waiting.set(self.waiting.get() + 1);
-        self.bytes.set(self.bytes.get() + size);
         let (in_flight, share) = (self.clone(), share.clone());
-        Ok(ResponseFuture { in_flight, share, request_id: None, size, _memory, write: None })
+        Ok(ResponseFuture { in_flight, share, request_id: None, _memory, write: None })
     }
 
     fn admit(
@@ -212,12 +192,9 @@ impl InFlightRequests {
         size: usize,
         is_freeing: impl FnOnce() -> bool,
     ) -> Result<Reservation, Response> {
-        let limits = &self.limits;
         let class = Class::of_call(CallKind::Short, share.waiting.get());
-        let why = if share.waiting.get() >= limits.requests_of_one_connection {
+        let why = if share.waiting.get() >= MAX_OF_CONNECTION {
             "too many requests are in flight on this connection"
-        } else if self.waiting.get() >= limits.requests || self.bytes.get() + size > limits.bytes {
-            "too many requests are in flight on this node"
         } else if let Some(memory) = self.budget.try_hold(class, REQUEST_BYTES + size) {
             return Ok(memory);
         } else if is_freeing()
@@ -376,7 +353,6 @@ pub struct ResponseFuture {
     share: Rc<ConnectionShare>,
     /// `None` while a write waits, and after the response was taken.
     request_id: Option<RequestId>,
-    size: usize,
     _memory: Option<Reservation>,
     write: Option<Box<RetryableWrite>>,
 }
@@ -481,7 +457,6 @@ impl Drop for ResponseFuture {
         let in_flight = &self.in_flight;
         self.share.waiting.set(self.share.waiting.get() - 1);
         in_flight.waiting.set(in_flight.waiting.get() - 1);
-        in_flight.bytes.set(in_flight.bytes.get() - self.size);
         in_flight.writes.ended.update(|count| count + u64::from(self.write.is_some()));
         self.request_id.into_iter().for_each(|request_id| in_flight.forget(request_id));
     }

@@ -121,9 +121,9 @@ mod tests {
     use tokio::task::{LocalSet, yield_now};
 
     use super::*;
-    use crate::in_flight::InFlightLimits;
     use crate::inbox::Inbox;
     use kvraft_consensus::raft::Raft;
+    use kvraft_net::memory_budget::MemoryBudget;
     use kvraft_replica::Event;
     use kvraft_types::RequestId;
 
@@ -140,7 +140,7 @@ mod tests {
         fn new() -> Fixture {
             let inbox = Rc::new(Inbox::<Raft>::default());
             let in_flight =
-                Rc::new(InFlightRequests::new(inbox.clone(), InFlightLimits::default()));
+                Rc::new(InFlightRequests::new(inbox.clone(), MemoryBudget::new(1 << 30)));
             let reads = Rc::new(ReadBatcher::new(in_flight.clone()));
             tokio::task::spawn_local(reads.clone().run());
             Fixture { inbox, in_flight, reads }

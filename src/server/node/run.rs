@@ -18,7 +18,7 @@ use super::file_watch::{Ending, FileWatch, MemoryState, Rescue};
 use super::grpc_backend::WatchSource;
 use super::hold::deliver_saved_messages;
 use super::hosting::Hosting;
-use super::in_flight::{InFlightLimits, InFlightRequests};
+use super::in_flight::InFlightRequests;
 use super::inbox::Inbox;
 use super::keys::NodeKeys;
 use super::metrics::NodeMetrics;
@@ -257,12 +257,10 @@ fn open<C: WireFormat>(
     faults.on_lies(move |lies| signing.borrow_mut().set_signer(signer(&consensus, lies)));
     let view = Rc::new(NodeView { replica, clock, config: config.clone(), faults: faults.clone() });
     let changes = Rc::new(WatchSource { view: view.clone() });
-    // The budget takes the place of the limits that are set to the maximum.
     let watches = budget.limits.watches;
-    let hub = HubOptions { watches, range_bytes: usize::MAX, ..HubOptions::default() };
+    let hub = HubOptions { watches, ..HubOptions::default() };
     let hub = Hub::new(changes, hub);
-    let limits = InFlightLimits { requests: usize::MAX, bytes: usize::MAX, ..Default::default() };
-    let in_flight = InFlightRequests::new(inbox.clone(), limits).with_budget(budget.clone());
+    let in_flight = InFlightRequests::new(inbox.clone(), budget.clone());
     Ok(NodeParts {
         view,
         hub: Rc::new(watch::with_budget(hub, budget)),

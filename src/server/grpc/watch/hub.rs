@@ -46,8 +46,6 @@ pub trait Source {
 pub struct HubOptions {
     /// Maximum number of watches.
     pub watches: usize,
-    /// Maximum bytes of all their ranges.
-    pub range_bytes: usize,
     /// Interval between progress notifications to an idle watch that requested them. Up to a tenth
     /// is added, so that streams opened together after a restart do not send at the same time.
     pub progress: Duration,
@@ -56,7 +54,7 @@ pub struct HubOptions {
 impl Default for HubOptions {
     fn default() -> HubOptions {
         let progress = Duration::from_secs(600);
-        HubOptions { watches: Limits::DEFAULT.watches, range_bytes: 64 << 20, progress }
+        HubOptions { watches: Limits::DEFAULT.watches, progress }
     }
 }
 
@@ -345,7 +343,7 @@ impl Hub {
         from: Revision,
         now: Revision,
     ) -> Result<Rc<Watcher>, WatchRefusal> {
-        self.count_watch(&range)?;
+        self.count_watch()?;
         let mut state = self.state.borrow_mut();
         state.last_number += 1;
         queue.watches.set(queue.watches.get() + 1);
@@ -365,15 +363,12 @@ impl Hub {
         Ok(watch)
     }
 
-    fn count_watch(&self, range: &KeyRange) -> Result<(), WatchRefusal> {
+    fn count_watch(&self) -> Result<(), WatchRefusal> {
         let mut totals = lock(&self.totals);
-        let range_bytes = totals.range_bytes + range.bytes();
-        let watches = totals.stats.watches + 1;
-        if watches > self.options.watches as u64 || range_bytes > self.options.range_bytes {
+        if totals.stats.watches >= self.options.watches as u64 {
             return Err(WatchRefusal::TooMany);
         }
-        totals.stats.watches = watches;
-        totals.range_bytes = range_bytes;
+        totals.stats.watches += 1;
         Ok(())
     }
 
@@ -395,9 +390,7 @@ impl Hub {
             }
             SyncState::Removed => return,
         }
-        let mut totals = lock(&self.totals);
-        totals.stats.watches -= 1;
-        totals.range_bytes -= watch.range.bytes();
+        lock(&self.totals).stats.watches -= 1;
         watch.queue.watches.set(watch.queue.watches.get() - 1);
     }
 

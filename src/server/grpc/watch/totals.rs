@@ -16,6 +16,5 @@ pub struct HubStats {
 #[derive(Default)]
 pub struct Totals {
     pub stats: HubStats,
-    pub range_bytes: usize,
     pub overflows: u64,
 }

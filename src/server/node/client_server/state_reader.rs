@@ -128,11 +128,11 @@ mod tests {
 
     use super::*;
     use crate::client_server::local_replica::NodeReplica;
-    use crate::in_flight::InFlightLimits;
     use crate::inbox::Inbox;
     use kvraft_access::ConnectionAccess;
     use kvraft_consensus::raft::Raft;
     use kvraft_kv::{Command, Operation, RangeRequest, SortTarget};
+    use kvraft_net::memory_budget::MemoryBudget;
     use kvraft_net::tls::Remote;
     use kvraft_replica::Event;
 
@@ -177,7 +177,7 @@ mod tests {
     /// Sends a read to a node with that many keys, and confirms it.
     async fn ask(keys: usize) -> tokio::task::JoinHandle<Response> {
         let inbox = Rc::new(Inbox::<Raft>::default());
-        let in_flight = Rc::new(InFlightRequests::new(inbox.clone(), InFlightLimits::default()));
+        let in_flight = Rc::new(InFlightRequests::new(inbox.clone(), MemoryBudget::new(1 << 30)));
         let (share, state) = (Rc::default(), Rc::new(FixedState(machine(keys))));
         let replica = NodeReplica { in_flight: in_flight.clone(), share, state };
         let connection = ConnectionAccess::new(Rc::default(), replica, "native", Remote::default());

@@ -7,9 +7,13 @@ use super::*;
 use kvraft_consensus::raft::Raft;
 use kvraft_replica::Event;
 
-fn fixture(limits: InFlightLimits) -> (Rc<Inbox<Raft>>, Rc<InFlightRequests>, Rc<ConnectionShare>) {
+fn fixture(memory_bytes: usize) -> (Rc<Inbox<Raft>>, Rc<InFlightRequests>, Rc<ConnectionShare>) {
     let inbox = Rc::new(Inbox::<Raft>::default());
-    (inbox.clone(), Rc::new(InFlightRequests::new(inbox, limits)), Rc::default())
+    (
+        inbox.clone(),
+        Rc::new(InFlightRequests::new(inbox, MemoryBudget::new(memory_bytes))),
+        Rc::default(),
+    )
 }
 
 fn write() -> Request {
@@ -29,7 +33,7 @@ fn is_busy(result: Result<ResponseFuture, Response>) -> bool {
 
 #[test]
 fn each_response_reaches_its_caller() {
-    let (inbox, in_flight, share) = fixture(InFlightLimits::default());
+    let (inbox, in_flight, share) = fixture(usize::MAX);
     let mut first = ask(&in_flight, &share).unwrap();
     let mut second = ask(&in_flight, &share).unwrap();
     assert!((&mut first).now_or_never().is_none());
@@ -45,7 +49,7 @@ fn each_response_reaches_its_caller() {
 
 #[test]
 fn a_late_response_to_a_dropped_request_is_discarded() {
-    let (inbox, in_flight, share) = fixture(InFlightLimits::default());
+    let (inbox, in_flight, share) = fixture(usize::MAX);
     let gone = ask(&in_flight, &share).unwrap();
     let ticket = gone.request_id.unwrap();
     drop(gone);
@@ -59,14 +63,15 @@ fn a_late_response_to_a_dropped_request_is_discarded() {
 
 #[test]
 fn requests_beyond_each_limit_are_refused_as_busy() {
-    let limits = InFlightLimits { requests: 3, requests_of_one_connection: 2, bytes: 20 };
-    let (_inbox, in_flight, share) = fixture(limits);
-    let kept = [ask(&in_flight, &share).unwrap(), ask(&in_flight, &share).unwrap()];
-    assert!(is_busy(ask(&in_flight, &share)), "two of one connection");
-    let other = Rc::default();
-    assert!(is_busy(ask(&in_flight, &other)), "twenty bytes");
+    let (_inbox, in_flight, share) = fixture(usize::MAX);
+    let kept = Vec::from_iter((0..MAX_OF_CONNECTION).map(|_| ask(&in_flight, &share).unwrap()));
+    assert!(is_busy(ask(&in_flight, &share)) && ask(&in_flight, &Rc::default()).is_ok());
     drop(kept);
     assert!(ask(&in_flight, &share).is_ok());
+
+    let (_inbox, in_flight, share) = fixture(1 << 20);
+    let kept = Vec::from_iter(std::iter::from_fn(|| ask(&in_flight, &share).ok()));
+    assert!(is_busy(ask(&in_flight, &share)) && kept.len() < MAX_OF_CONNECTION);
 }
 
 fn large() -> Request {
@@ -84,7 +89,7 @@ fn submitted_ids(inbox: &Inbox<Raft>) -> Vec<RequestId> {
 
 #[tokio::test(start_paused = true)]
 async fn a_burst_of_large_writes_waits_and_small_ones_overtake_it() {
-    let (inbox, in_flight, share) = fixture(InFlightLimits::default());
+    let (inbox, in_flight, share) = fixture(usize::MAX);
     let time = Duration::from_secs(5);
     let mut writes: Vec<_> =
         (0..10).map(|_| in_flight.submit(&share, large(), time).unwrap()).collect();
@@ -106,13 +111,13 @@ async fn a_burst_of_large_writes_waits_and_small_ones_overtake_it() {
     let last = writes.pop().unwrap().await;
     assert!(matches!(last, Response::Refused { why: RefusalReason::Busy { .. }, .. }), "{last:?}");
     drop((writes, small));
-    assert_eq!((in_flight.waiting(), in_flight.bytes.get()), (0, 0));
+    assert_eq!((in_flight.waiting(), in_flight.budget.used()), (0, 0));
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_write_is_resubmitted_while_the_replica_is_busy() {
     for request in [write(), large()] {
-        let (inbox, in_flight, share) = fixture(InFlightLimits::default());
+        let (inbox, in_flight, share) = fixture(usize::MAX);
         let mut answer = in_flight.submit(&share, request, Duration::from_secs(5)).unwrap();
         let refusal = refused(RefusalReason::Busy { retry_after_millis: 25 }, "busy");
         for _ in 0..5 {
@@ -130,7 +135,7 @@ async fn a_write_is_resubmitted_while_the_replica_is_busy() {
 
 #[tokio::test(start_paused = true)]
 async fn closing_refuses_the_waiting_writes() {
-    let (_inbox, in_flight, share) = fixture(InFlightLimits::default());
+    let (_inbox, in_flight, share) = fixture(usize::MAX);
     let time = Duration::from_secs(5);
     let mut writes: Vec<_> =
         (0..4).map(|_| in_flight.submit(&share, large(), time).unwrap()).collect();
@@ -141,7 +146,7 @@ async fn closing_refuses_the_waiting_writes() {
 
 #[test]
 fn new_requests_are_refused_after_closing() {
-    let (_inbox, in_flight, share) = fixture(InFlightLimits::default());
+    let (_inbox, in_flight, share) = fixture(usize::MAX);
     in_flight.close();
     let response = ask(&in_flight, &share).unwrap_err();
     assert!(matches!(response, Response::Refused { why: RefusalReason::Stopping, .. }));

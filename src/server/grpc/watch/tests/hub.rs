@@ -171,7 +171,7 @@ fn a_hub_overtaken_by_compaction_cancels_the_affected_watches() {
 #[test]
 fn the_number_of_watches_is_limited() {
     let store = TestStore::new();
-    let options = HubOptions { watches: 10, range_bytes: 100, ..HubOptions::default() };
+    let options = HubOptions { watches: 10, ..HubOptions::default() };
     let hub = Rc::new(Hub::new(store, options));
     let mut feed = Feed::new(&hub);
     let key = KeyRange::of(b"k", b"").unwrap();
@@ -180,8 +180,6 @@ fn the_number_of_watches_is_limited() {
     let refused = feed.watch(key.clone(), EventFilter::ALL, None);
     assert_eq!(refused, Err(WatchRefusal::TooMany));
     assert!(feed.cancel(numbers[3]));
-    let long = KeyRange::of(&[b'k'; 100], b"").unwrap();
-    assert_eq!(feed.watch(long, EventFilter::ALL, None), Err(WatchRefusal::TooMany));
     assert!(feed.watch(key, EventFilter::ALL, None).is_ok());
     drop(feed);
     assert_eq!(hub.figures().watches, 0);
