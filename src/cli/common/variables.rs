@@ -117,13 +117,11 @@ pub fn endpoints(status: &ClusterStatus, has_tls: bool) -> Vec<String> {
 /// Returns the nodes that clients should use. A learner refuses most calls of etcd's API, and not
 /// every client then tries another endpoint.
 pub(crate) fn voters(status: &ClusterStatus) -> impl Iterator<Item = &NodeState> {
-    let reports = status.nodes.iter().filter_map(|node| node.report.as_ref());
-    let newest = reports
-        .filter(|report| !report.voters.is_empty())
-        .max_by_key(|report| (Some(report.node) == status.leader, report.commit_index));
-    status.nodes.iter().filter(move |node| match newest {
-        Some(report) => report.voters.contains(&node.node) || report.outgoing.contains(&node.node),
-        None => node.intent != MembershipIntent::Joining,
+    let members = status.configuration();
+    let is_known = status.nodes.iter().any(|node| node.report.is_some());
+    status.nodes.iter().filter(move |node| {
+        let has_vote = members.voters.contains(&node.node) || members.outgoing.contains(&node.node);
+        has_vote && (is_known || node.intent != MembershipIntent::Joining)
     })
 }
 

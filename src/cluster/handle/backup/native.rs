@@ -130,11 +130,13 @@ async fn wait_for_revision(
         }
         // The leader may be out of reach, as through a tunnel to one node.
         let running = status.nodes.iter().filter(|node| node.state == State::Running);
+        let roster = status.roster();
         let rank = |it: &&NodeState| {
             // Only on this machine can the entries be read that a node has not applied.
             let reads_log = revision.is_none() && cluster.attachment().is_none();
             let log = it.report.as_ref().filter(|_| reads_log).map(|it| (it.term, it.last_index));
-            (Some(it.node) == status.leader, log, it.report.as_ref().map(|report| report.revision))
+            let applied = it.report.as_ref().map(|report| report.revision);
+            (roster.reaches_quorum(it.node), Some(it.node) == status.leader, log, applied)
         };
         let node = wanted.map_or(running.max_by_key(rank), |id| status.node(id));
         if let Some(node) = node
