@@ -24,7 +24,9 @@ use anyhow::{Context, Result, anyhow, ensure};
 use bytes::Bytes;
 use kvraft::testing::Cluster;
 use kvraft_client::load_generator::{Mix, Target, Workload};
-use kvraft_client::{Client, Options as ClientOptions, Range, load_generator};
+use kvraft_client::{
+    Client, Options as ClientOptions, Query, RangeRequest, load_generator, prefix_end,
+};
 use kvraft_config::Address;
 use kvraft_control::Action;
 use kvraft_protocol::Consistency;
@@ -187,8 +189,14 @@ async fn restart_and_catch_up(
     let mut first: Option<(Instant, u64)> = None;
     loop {
         ensure!(began.elapsed() < DEADLINE, "the follower did not catch up");
-        let range = Range { count_only: true, ..Range::prefix(marks.to_owned()) };
-        let applied = client.range(range, Consistency::Stale).await?.answer.count;
+        let start = marks.to_owned().into();
+        let range = RangeRequest {
+            start,
+            end: prefix_end(marks.as_bytes()),
+            count_only: true,
+            ..Default::default()
+        };
+        let applied = client.query(&Query::Range(range), Consistency::Stale).await?.0.count;
         let now = Instant::now();
         first = first.or((applied > 0).then_some((now, applied)));
         if applied == MARKERS {

@@ -148,38 +148,6 @@ pub struct GetResponse {
     pub item: Option<KeyValue>,
 }
 
-/// Range of keys, and the parts of it that are wanted.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[doc(hidden)]
-pub struct Range {
-    /// Inclusive. Empty: from the first key.
-    pub start: Bytes,
-    /// Exclusive. Empty: to the last key.
-    pub end: Bytes,
-    /// Maximum number of keys. 0: as many as fit into one answer.
-    pub limit: u64,
-    pub keys_only: bool,
-    pub count_only: bool,
-}
-
-impl Range {
-    /// Returns the range of all keys that begin with `prefix`.
-    pub fn prefix(prefix: impl Into<Bytes>) -> Range {
-        let start = prefix.into();
-        let end = prefix_end(&start);
-        Range { start, end, ..Range::default() }
-    }
-}
-
-/// Result of a range.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
-pub struct RangeResponse {
-    /// Node that got the request.
-    pub node: Option<NodeId>,
-    pub answer: Answer,
-}
-
 fn invalid(error: ValidationError) -> ClientError {
     ClientError::Invalid(error.to_string())
 }
@@ -232,22 +200,6 @@ impl Client {
         let (answer, node) = self.query(&Query::Get { key: key.into() }, consistency).await?;
         let item = answer.items.into_iter().next();
         Ok(GetResponse { revision: answer.revision, node, item })
-    }
-
-    /// Reads the keys of `range`, as many as fit into one answer. The answer's `more` is set if
-    /// there are others.
-    #[doc(hidden)]
-    pub async fn range(
-        &self,
-        range: Range,
-        consistency: Consistency,
-    ) -> Result<RangeResponse, ClientError> {
-        let Range { start, end, limit, keys_only, count_only } = range;
-        let request =
-            RangeRequest { start, end, limit, keys_only, count_only, ..Default::default() };
-        let query = Query::Range(request);
-        let (answer, node) = self.query(&query, consistency).await?;
-        Ok(RangeResponse { node, answer })
     }
 
     /// Returns the last description that each endpoint sent of itself. Omits endpoints that never

@@ -31,7 +31,7 @@ const MAX_PAGE_KEYS: usize = 4096;
 
 #[derive(Clone)]
 pub struct EtcdStore {
-    pub client: Client,
+    client: Client,
     page_keys: Cell<usize>,
 }
 

@@ -12,11 +12,10 @@ use bytes::Bytes;
 
 pub use access::Access;
 use etcd::EtcdStore;
-use kvraft_client::load_generator::Target;
 use kvraft_client::{CasResponse, Client, ClientError, DeleteResponse};
 use kvraft_kv::{Answer, Expected, LeaseStatus, Operation, Outcome, Query};
 use kvraft_net::tls::Credentials;
-use kvraft_protocol::{Consistency, KeyValueClient};
+use kvraft_protocol::Consistency;
 use kvraft_types::{LeaseId, NodeId};
 
 /// Nodes behind a client's endpoints.
@@ -144,22 +143,6 @@ impl StoreClient {
             (Api::Etcd(_), Consistency::Stale) => Err(ClientError::Invalid(
                 "only etcd's leader reports the time of a lease: omit --stale".to_owned(),
             )),
-        }
-    }
-}
-
-impl Target for StoreClient {
-    async fn put(&self, key: Bytes, value: Bytes) -> Result<(), String> {
-        StoreClient::put(self, key, value).await.map_err(|error| error.to_string())
-    }
-
-    async fn get(&self, key: Bytes, stale: bool) -> Result<(), String> {
-        match &self.0 {
-            Api::Native(client) => Target::get(client, key, stale).await,
-            Api::Etcd(etcd) => {
-                let reads = if stale { Consistency::Stale } else { Consistency::Linearizable };
-                etcd.client.get_value(key, reads).await.map(drop).map_err(|it| it.to_string())
-            }
         }
     }
 }

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::node_endpoints::NodeEndpoints;
-use kvraft_client::{ClientError, Consistency, Range};
+use kvraft_client::{ClientError, Consistency, Query, RangeRequest, prefix_end};
 use kvraft_config::{Address, ClusterDirectory, HostPort, PeerEndpoint};
 use kvraft_control::ClusterStatus;
 use kvraft_engine::{Driver, Kvraft, driver_of};
@@ -92,13 +92,16 @@ impl ClientCredentials {
                 _ => Ok(()),
             };
         }
-        let range = Range { count_only: true, ..Range::prefix(prefix.to_owned()) };
+        let start = prefix.to_owned().into();
+        let end = prefix_end(prefix.as_bytes());
+        let query =
+            Query::Range(RangeRequest { start, end, count_only: true, ..Default::default() });
         let read = |node: &NodeEndpoints| {
             let address = node.client.clone();
-            let range = range.clone();
+            let query = query.clone();
             Box::pin(async move {
                 let client = connect(&address, self, TEST_TIMEOUT, TEST_TIMEOUT).await.ok_or(())?;
-                match client.range(range, Consistency::Stale).await {
+                match client.query(&query, Consistency::Stale).await {
                     Err(ref error @ ClientError::Refused(ref why)) => {
                         Ok(Some(denied(&why.message, error.auth_error())))
                     }

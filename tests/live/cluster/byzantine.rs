@@ -9,7 +9,7 @@ use kvraft::testing::Cluster;
 use kvraft_chaos::catalog::Liar;
 use kvraft_chaos::link::Policy;
 use kvraft_chaos::{FaultSpec, Links, NodeFault, NodeSelector};
-use kvraft_client::{Client, Consistency, Options, Range};
+use kvraft_client::{Client, Consistency, Options, Query, RangeRequest};
 use kvraft_config::Address;
 use kvraft_consensus::raft::Raft;
 use kvraft_consensus::{Algorithm, Lie};
@@ -109,8 +109,9 @@ fn reads_are_true_and_fresh_while_keys_change_and_a_node_deceives() {
     let read = async |_| {
         for _ in 0..20 {
             let before = acknowledged.get();
-            let all = client.range(Range::prefix("k"), Consistency::Linearizable).await;
-            let answer = all.unwrap().answer;
+            let all = RangeRequest { start: "k".into(), end: "l".into(), ..Default::default() };
+            let (answer, _) =
+                client.query(&Query::Range(all), Consistency::Linearizable).await.unwrap();
             assert!((before..1_000).contains(&answer.revision.0), "{before}: {answer:?}");
             assert!(answer.items.iter().all(|item| item.value == "true"), "{answer:?}");
             let newest = answer.items.iter().map(|item| item.mod_revision).max();

@@ -51,9 +51,10 @@ fn read_all(cluster: &Cluster) -> BTreeMap<String, String> {
     let client = cluster.client().unwrap();
     cluster.block_on(async {
         let mut all = BTreeMap::new();
-        let mut range = kvraft_client::Range::default();
+        let mut range = kvraft_client::RangeRequest::default();
         loop {
-            let page = client.range(range.clone(), Consistency::Linearizable).await.unwrap().answer;
+            let query = kvraft_client::Query::Range(range.clone());
+            let (page, _) = client.query(&query, Consistency::Linearizable).await.unwrap();
             for item in page.items {
                 let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
                 all.insert(text(&item.key), text(&item.value));

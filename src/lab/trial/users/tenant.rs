@@ -11,7 +11,7 @@ use super::{AREAS, Ledger};
 use crate::credentials::{ClientCredentials, connect};
 use crate::node_endpoints::NodeEndpoints;
 use kvraft_checker::access::{Decision, Observation, Right};
-use kvraft_client::{self as client, Consistency, Operation, Range};
+use kvraft_client::{self as client, Consistency, Operation, Query, RangeRequest};
 use kvraft_etcd_client::pb::request_op::Request;
 use kvraft_etcd_client::{
     self as etcd_client, Reason, WatchError, WatchOptions, WatchResponse, pb,
@@ -169,8 +169,9 @@ fn revision(header: Option<pb::ResponseHeader>) -> u64 {
 }
 
 async fn get(client: &client::Client, start: Bytes, end: Bytes, consistency: Consistency) -> Reply {
-    let answer = client.range(Range { start, end, ..Range::default() }, consistency).await;
-    answer.map(|it| it.answer.revision.0).map_err(|error| error.brief())
+    let query = Query::Range(RangeRequest { start, end, ..RangeRequest::default() });
+    let answered = client.query(&query, consistency).await;
+    answered.map(|(answer, _)| answer.revision.0).map_err(|error| error.brief())
 }
 
 async fn put(client: &client::Client, key: Bytes, prev_kv: bool) -> Reply {
