@@ -132,7 +132,7 @@ pub async fn run(options: Options) -> Result<SupervisorExit, SupervisorError> {
     }
     let configured = tls.configure_tls(cluster.config().tls);
     configured.map_err(io::Error::other).map_err(failed("serve TLS"))?;
-    let tls_metrics = TlsMetrics::new(&registry, vec![("http", tls.acceptor.clone())])?;
+    let tls_metrics = TlsMetrics::new(&registry, vec![("http", tls.acceptor.clone())]);
     let metrics_token = MetricsToken::read(&cluster.config().clients).map_err(io::Error::other);
     let metrics_token = metrics_token.map_err(failed("serve metrics"))?;
     let token = Token::read_or_make(&directory.console_token())?;

@@ -5,13 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use prometheus::IntGaugeVec;
-
-use super::health_metrics::HealthMetrics;
 use super::hosting::ReadinessCheck;
 use super::peers::Peers;
 use super::status::NodeView;
-use super::timeout_metrics::TimeoutMetrics;
+use super::{health_metrics, timeout_metrics};
 use kvraft_consensus::speed::{Impairment, Speed};
 use kvraft_control::health::log_progress;
 use kvraft_control::own_view::OwnView;
@@ -24,7 +21,7 @@ use kvraft_health::{
     StateSummary, describe_handover,
 };
 use kvraft_kv::{AlarmKind, StateMachine};
-use kvraft_observe::{MetricError, Registry};
+use kvraft_observe::{Registry, report};
 use kvraft_peer::WireFormat;
 use kvraft_storage::Disk;
 use kvraft_types::NodeId;
@@ -40,9 +37,6 @@ pub(crate) struct ConditionMonitor<C: WireFormat, D: Disk> {
     readiness: ReadinessCheck,
     stalls: RefCell<StallDetector>,
     pub service: Rc<ServiceMonitor>,
-    alarm_gauges: IntGaugeVec,
-    timeout_metrics: TimeoutMetrics,
-    health_metrics: HealthMetrics,
 }
 
 impl<C: WireFormat, D: Disk> ConditionMonitor<C, D> {
@@ -51,16 +45,11 @@ impl<C: WireFormat, D: Disk> ConditionMonitor<C, D> {
         peers: Rc<RefCell<Peers<C>>>,
         hub: Rc<Hub>,
         readiness: ReadinessCheck,
-        registry: &Registry,
-    ) -> Result<Self, MetricError> {
+    ) -> Self {
         let election_timeout = Duration::from_millis(view.config.election_timeout_min_millis);
         let stalls = RefCell::new(StallDetector::new(election_timeout));
-        let help = "1 while an alarm of this kind is raised, and writes are refused.";
-        let alarm_gauges = registry.gauges("kvraft_alarm_raised", help, &["alarm"])?;
-        let timeout_metrics = TimeoutMetrics::new(registry)?;
-        let health_metrics = HealthMetrics::new(registry)?;
         let has_started_damaged = view.replica.borrow().is_repairing();
-        Ok(ConditionMonitor {
+        ConditionMonitor {
             view,
             peers,
             hub,
@@ -68,10 +57,7 @@ impl<C: WireFormat, D: Disk> ConditionMonitor<C, D> {
             readiness,
             stalls,
             service: Rc::new(ServiceMonitor::new(election_timeout)),
-            alarm_gauges,
-            timeout_metrics,
-            health_metrics,
-        })
+        }
     }
 
     /// Looks for stalls, and logs handovers and the changes of the election timeout. Runs forever.
@@ -166,16 +152,19 @@ impl<C: WireFormat, D: Disk> ConditionMonitor<C, D> {
         millis.filter(|(_, millis)| *millis > 0).collect()
     }
 
-    pub fn refresh_metrics(&self) {
-        self.timeout_metrics.refresh(self.configured_timeout(), self.view.timeouts().as_ref());
+    pub fn report_metrics(&self, registry: &Registry) {
+        timeout_metrics::report(registry, self.configured_timeout(), self.view.timeouts().as_ref());
         let status = self.view.node_status(Vec::new(), ServedRequests::default());
         let condition = self.condition(&status);
         let view = OwnView::of(C::FAULT_MODEL, &status, &condition);
         let missed = |member| self.view.replica.borrow().missed_turns(member);
-        self.health_metrics.refresh(status.node, &view, missed);
+        health_metrics::report(registry, status.node, &view, missed);
         for alarm in Alarm::ALL {
-            let gauge = self.alarm_gauges.with_label_values(&[alarm.as_str()]);
-            gauge.set(condition.alarms.contains(&alarm).into());
+            let is_raised = condition.alarms.contains(&alarm);
+            report! { registry;
+                Gauge "kvraft_alarm_raised" {alarm: alarm.as_str()} = is_raised,
+                    "1 while an alarm of this kind is raised, and writes are refused.";
+            }
         }
     }
 

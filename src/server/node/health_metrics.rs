@@ -1,37 +1,34 @@
 //! Metrics from which a query can tell the cluster's health without a supervisor.
 
 use kvraft_control::own_view::OwnView;
-use kvraft_observe::{MetricError, Registry, report};
+use kvraft_observe::{Registry, report};
 use kvraft_types::NodeId;
 
-/// Metrics of this node's [view of the health](OwnView).
-pub struct HealthMetrics(Registry);
-
-impl HealthMetrics {
-    pub fn new(registry: &Registry) -> Result<HealthMetrics, MetricError> {
-        Ok(HealthMetrics(registry.clone()))
+/// Reports this node's [view of the health](OwnView).
+pub fn report(
+    registry: &Registry,
+    node: NodeId,
+    view: &OwnView,
+    missed_turns: impl Fn(NodeId) -> u64,
+) {
+    report! { registry;
+        Gauge "kvraft_member_info" {member: node} = true,
+            "Always 1; the label holds this node's ID.";
+        Gauge "kvraft_writes_blocked" = view.are_writes_blocked,
+            "1 if this node leads or is ready, and knows that the cluster cannot serve a put.";
+        Gauge "kvraft_serving" = view.is_serving,
+            "1 if this node's clients can read and write.";
+        Gauge "kvraft_working" = view.is_working,
+            "1 if this node is in touch with the others and can store entries.";
     }
-
-    pub fn refresh(&self, node: NodeId, view: &OwnView, missed_turns: impl Fn(NodeId) -> u64) {
-        report! { self.0;
-            Gauge "kvraft_member_info" {member: node} = true,
-                "Always 1; the label holds this node's ID.";
-            Gauge "kvraft_writes_blocked" = view.are_writes_blocked,
-                "1 if this node leads or is ready, and knows that the cluster cannot serve a put.";
-            Gauge "kvraft_serving" = view.is_serving,
-                "1 if this node's clients can read and write.";
-            Gauge "kvraft_working" = view.is_working,
-                "1 if this node is in touch with the others and can store entries.";
-        }
-        for (&member, &is_impaired) in &view.impaired {
-            report! { self.0;
-                Gauge "kvraft_member_impaired" {member: member} = is_impaired,
-                    "1 if the member has a problem that `kvctl cluster status` would name. Only a \
-                     leader judges other members.";
-                Counter "kvraft_missed_turns_total" {member: member} = missed_turns(member),
-                    "Views of a Byzantine cluster that were skipped while the member was their \
-                     proposer.";
-            }
+    for (&member, &is_impaired) in &view.impaired {
+        report! { registry;
+            Gauge "kvraft_member_impaired" {member: member} = is_impaired,
+                "1 if the member has a problem that `kvctl cluster status` would name. Only a \
+                 leader judges other members.";
+            Counter "kvraft_missed_turns_total" {member: member} = missed_turns(member),
+                "Views of a Byzantine cluster that were skipped while the member was their \
+                 proposer.";
         }
     }
 }

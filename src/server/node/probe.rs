@@ -62,7 +62,7 @@ impl<C: WireFormat, D: Disk> ProbeSource for NodeProbe<C, D> {
         watch_metrics::report(registry, &self.hub.figures());
         host_metrics::report(registry, &self.hosts);
         client_memory::report(registry, &self.budget);
-        self.condition.refresh_metrics();
+        self.condition.report_metrics(registry);
         self.tls_metrics.refresh();
         let is_enabled = self.view.replica.borrow().with_state(|state| state.auth().is_enabled());
         auth_metrics::report(registry, &self.access, &self.audit, is_enabled == Some(true));

@@ -78,8 +78,7 @@ pub async fn serve<C: WireFormat, D: Disk + 'static>(
         node.peers.clone(),
         node.hub.clone(),
         readiness.clone(),
-        &node.registry,
-    )?);
+    ));
     servers.push(spawn(condition.clone().run()));
     let control = Rc::new(control_services(node, host, metrics.clone(), condition.clone())?);
     let reads = Rc::new(ReadBatcher::new(node.in_flight.clone()));
@@ -121,7 +120,7 @@ pub async fn serve<C: WireFormat, D: Disk + 'static>(
         peer_server: node.peer_server.clone(),
         hub: node.hub.clone(),
         budget: node.in_flight.budget.clone(),
-        tls_metrics: TlsMetrics::new(&node.registry, node.security.acceptors())?,
+        tls_metrics: TlsMetrics::new(&node.registry, node.security.acceptors()),
         access: node.access.control.clone(),
         audit: node.audit.clone(),
         hosts: host.map(|host| host.known.clone()).unwrap_or_default(),

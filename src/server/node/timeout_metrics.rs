@@ -3,31 +3,23 @@
 use std::time::Duration;
 
 use kvraft_consensus::Timeouts;
-use kvraft_observe::{MetricError, Registry, report};
+use kvraft_observe::{Registry, report};
 
-pub struct TimeoutMetrics(Registry);
-
-impl TimeoutMetrics {
-    pub fn new(registry: &Registry) -> Result<TimeoutMetrics, MetricError> {
-        Ok(TimeoutMetrics(registry.clone()))
-    }
-
-    pub fn refresh(&self, configured: Duration, timeouts: Option<&Timeouts>) {
-        let current = timeouts.map_or(configured, |timeouts| timeouts.election.start);
-        for (value, time) in [("configured", configured), ("current", current)] {
-            report! { self.0;
-                Gauge "kvraft_election_timeout_seconds" {value: value} = time.as_secs_f64(),
-                    "Shortest election timeout: as configured, and as it is now.";
-            }
+pub fn report(registry: &Registry, configured: Duration, timeouts: Option<&Timeouts>) {
+    let current = timeouts.map_or(configured, |timeouts| timeouts.election.start);
+    for (value, time) in [("configured", configured), ("current", current)] {
+        report! { registry;
+            Gauge "kvraft_election_timeout_seconds" {value: value} = time.as_secs_f64(),
+                "Shortest election timeout: as configured, and as it is now.";
         }
-        let round_trip = timeouts.map_or(Duration::ZERO, |timeouts| timeouts.round_trip);
-        let sync = timeouts.map_or(Duration::ZERO, |timeouts| timeouts.sync);
-        for (part, time) in [("round_trip", round_trip), ("sync", sync)] {
-            report! { self.0;
-                Gauge "kvraft_election_latency_seconds" {part: part} = time.as_secs_f64(),
-                    "Measurements that the election timeout follows: round_trip and sync. 0 with \
-                     fixed timeouts.";
-            }
+    }
+    let round_trip = timeouts.map_or(Duration::ZERO, |timeouts| timeouts.round_trip);
+    let sync = timeouts.map_or(Duration::ZERO, |timeouts| timeouts.sync);
+    for (part, time) in [("round_trip", round_trip), ("sync", sync)] {
+        report! { registry;
+            Gauge "kvraft_election_latency_seconds" {part: part} = time.as_secs_f64(),
+                "Measurements that the election timeout follows: round_trip and sync. 0 with \
+                 fixed timeouts.";
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use super::{MetricError, Registry, report};
+use super::{Registry, report};
 use kvraft_net::tls::Acceptor;
 
 /// Metrics of the ports of one program, which share their credentials.
@@ -14,11 +14,8 @@ pub struct TlsMetrics {
 
 impl TlsMetrics {
     /// `acceptors` contains the acceptor of each port, with the port's name.
-    pub fn new(
-        registry: &Registry,
-        acceptors: Vec<(&'static str, Rc<Acceptor>)>,
-    ) -> Result<TlsMetrics, MetricError> {
-        Ok(TlsMetrics { registry: registry.clone(), acceptors })
+    pub fn new(registry: &Registry, acceptors: Vec<(&'static str, Rc<Acceptor>)>) -> TlsMetrics {
+        TlsMetrics { registry: registry.clone(), acceptors }
     }
 
     pub fn refresh(&self) {

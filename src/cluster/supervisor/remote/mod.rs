@@ -179,7 +179,7 @@ impl Attachment {
         shared.remote = Some(cluster.clone());
         let supervisor = Supervisor::new(shared, tokio::sync::mpsc::unbounded_channel().0, false);
         let token = Token::read_or_make(&directory.console_token()).map_err(failed)?;
-        let tls_metrics = TlsMetrics::new(&registry, Vec::new()).map_err(failed)?;
+        let tls_metrics = TlsMetrics::new(&registry, Vec::new());
         let http = HttpServer::start(
             SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
             kvraft_console::http_limits(),
