@@ -25,6 +25,7 @@ use kvraft_kv::auth::AuthError;
 use kvraft_observe::build_info;
 use kvraft_protocol::Consistency;
 use kvraft_supervisor::engine::{self, Feature};
+use kvraft_text::impl_words;
 
 /// Measure the cluster with a closed loop of clients
 ///
@@ -88,6 +89,8 @@ pub enum Op {
     Mixed,
 }
 
+impl_words!(Op: Put = "put", Get = "get", StaleGet = "stale-get", Mixed = "mixed");
+
 impl Op {
     fn mix(self) -> Mix {
         match self {
@@ -95,15 +98,6 @@ impl Op {
             Op::Get => Mix::Get,
             Op::StaleGet => Mix::StaleGet,
             Op::Mixed => Mix::Mixed,
-        }
-    }
-
-    fn as_str(self) -> &'static str {
-        match self {
-            Op::Put => "put",
-            Op::Get => "get",
-            Op::StaleGet => "stale-get",
-            Op::Mixed => "mixed",
         }
     }
 }

@@ -20,16 +20,18 @@ pub mod storage;
 
 use std::cell::OnceCell;
 use std::ffi::OsString;
+use std::fmt::Display;
 use std::rc::Rc;
 
 use clap::Args;
+use serde::Serialize;
 
 use common::connection;
 use common::login_options::LoginOptions;
 use common::operator::TerminalOperator;
 use common::remote::{Remote, RemoteArguments};
 use common::tls_options::TlsOptions;
-use failure::Failure;
+use failure::{CommandResult, Failure};
 use kvraft_advice::{Command as ShellCommand, Kvctl};
 use kvraft_config::ClusterName;
 use kvraft_handle::{ClusterHandle, Selection};
@@ -106,6 +108,21 @@ impl GlobalArguments {
 }
 
 impl Global {
+    /// Prints the result of a command that has succeeded, in the form that `-o` has chosen.
+    pub fn report(
+        &self,
+        json: &impl Serialize,
+        name: impl Display,
+        text: impl AsRef<str>,
+    ) -> CommandResult {
+        match self.output {
+            Format::Json => output::json(json)?,
+            Format::Name => output::verbatim(name.to_string())?,
+            Format::Table => output::line(text)?,
+        }
+        Ok(0)
+    }
+
     /// Returns the same options, for the cluster of this machine instead of the endpoints.
     pub fn without_endpoints(&self) -> Global {
         Global { remote: Remote::default(), handle: OnceCell::new(), ..self.clone() }

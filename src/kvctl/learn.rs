@@ -142,12 +142,8 @@ fn export(global: &Global, source: &Source, path: &Path) -> CommandResult {
     let page = kvraft_learn::export(&run).map_err(Failure::failed)?;
     let (name, bytes, steps) = (path.to_string_lossy(), page.len(), run.frames.len() - 1);
     output_files::write(path, FileKind::Lesson, &page)?;
-    match global.output {
-        Format::Json => output::json(&json!({ "path": name, "bytes": bytes, "steps": steps }))?,
-        Format::Name => output::verbatim(name)?,
-        Format::Table => output::line(format!("wrote {name}: {steps} steps, {} kB", bytes / 1000))?,
-    }
-    Ok(0)
+    let text = format!("wrote {name}: {steps} steps, {} kB", bytes / 1000);
+    global.report(&json!({ "path": name, "bytes": bytes, "steps": steps }), &name, text)
 }
 
 async fn serve(global: &Global, command: &Learn, source: Option<Source>) -> CommandResult {

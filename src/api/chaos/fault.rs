@@ -7,7 +7,6 @@ pub mod grammar;
 pub mod members;
 mod netem;
 mod resolved;
-pub mod selector_parser;
 
 use std::collections::BTreeSet;
 use std::time::Duration;

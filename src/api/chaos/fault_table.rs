@@ -104,9 +104,7 @@ pub fn link_faults(table: &FaultTable, to: NodeId, now_millis: u64) -> Vec<Polic
 impl FaultTable {
     /// Returns the current policy of the link to `to`.
     pub fn policy(&self, to: NodeId, now_millis: u64) -> Policy {
-        let active =
-            self.faults.iter().filter(|it| it.to.contains(&to) && it.is_active(now_millis));
-        active.fold(Policy::default(), |sum, fault| sum.and(&fault.policy))
+        link_faults(self, to, now_millis).iter().fold(Policy::default(), Policy::and)
     }
 
     /// Returns the current faults of the disk.

@@ -49,9 +49,8 @@ mod skewed_clock;
 
 pub use clock_fault::ClockFault;
 pub use fault::catalog::{Effects, FaultKind, NodeFault};
-pub use fault::grammar::{ParseError, SpannedSelector, groups, links, nodes};
+pub use fault::grammar::{Mentions, SelectorParser, nodes};
 pub use fault::members::{for_members, without_node};
-pub use fault::selector_parser::{Mentions, SelectorParser};
 pub use fault::{
     ClusterProgress, ClusterView, Fault, FaultId, FaultSpec, Flap, Healed, Injection, LinkSelector,
     Links, select_nodes,

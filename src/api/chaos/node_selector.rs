@@ -36,13 +36,11 @@ const ROLES: &[(&str, NodeSelector)] = &[
 
 impl fmt::Display for NodeSelector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match ROLES.iter().find(|(_, who)| who == self) {
-            Some((word, _)) => f.write_str(word),
-            None => match self {
-                NodeSelector::Node(id) => write!(f, "{id}"),
-                _ => unreachable!("every role has a name"),
-            },
+        if let NodeSelector::Node(id) = self {
+            return write!(f, "{id}");
         }
+        let role = ROLES.iter().find(|(_, who)| who == self);
+        f.write_str(role.expect("every role has a name").0)
     }
 }
 

@@ -8,8 +8,9 @@ use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, Subcommand
 
 use crate::common::units::parse_positive_duration;
 use kvraft_chaos::catalog::{self, Argument, Body, Build, FaultCommand, ParsedFault, Values};
-use kvraft_chaos::{Flap, NodeSelector, ParseError, SelectorParser, SpannedSelector};
+use kvraft_chaos::{Flap, SelectorParser};
 use kvraft_text::spanned::SpannedText;
+use kvraft_types::NodeId;
 
 /// Duration and origin of a fault.
 #[derive(Clone, Debug, clap::Args)]
@@ -32,8 +33,8 @@ pub struct FaultOptions {
 pub struct FaultArgs {
     pub spec: ParsedFault,
     pub options: FaultOptions,
-    /// Nodes that must be members, each with the argument that names it.
-    pub mentions: Vec<(SpannedSelector, String)>,
+    /// Nodes that must be members, each with an excerpt that points at its name.
+    pub mentions: Vec<(NodeId, String)>,
     matches: ArgMatches,
 }
 
@@ -122,21 +123,21 @@ fn parse_below(
     }
     let locate = |position: usize| {
         let (name, text, at) = &values[values.partition_point(|it| it.2 <= position) - 1];
-        (*name, text.clone(), text[..position - at].chars().count())
+        let column = text[..position - at].chars().count();
+        (*name, format!("  {text}\n  {:column$}^", ""))
     };
     let texts = values.iter().map(|(name, text, at)| (*name, SpannedText { text, at: *at }));
     let mut selectors = SelectorParser { follower_is_client, ..SelectorParser::default() };
     let mut values = Values { texts: texts.collect(), selectors: &mut selectors };
     let spec = build(&mut values).map_err(|error| {
-        let (name, text, at) = locate(error.at.start);
-        let why = format!("invalid value for '{name}': {}", error.what);
-        let error = ParseError { text, at, why };
+        let (name, excerpt) = locate(error.at.start);
+        let error = format!("invalid value for '{name}': {}\n{excerpt}", error.what);
         command(fault).bin_name(path).error(ErrorKind::ValueValidation, error)
     })?;
     let mentions = values.selectors.mentions.iter().filter_map(|(id, span)| {
-        let (name, text, at) = locate(span.start);
+        let (name, excerpt) = locate(span.start);
         // The supervisor refuses an unknown bridge, which has another exit code.
-        (name != "NODE").then_some((SpannedSelector { who: NodeSelector::Node(*id), at }, text))
+        (name != "NODE").then_some((*id, excerpt))
     });
     let options = FaultOptions::from_arg_matches(matches)?;
     let mentions = mentions.collect();

@@ -45,9 +45,7 @@ async fn run(global: &Global, command: Heal) -> CommandResult {
         false => supervisor.heal(&command.faults).await,
     };
     let receipt = healed.map_err(|error| Failure::from(error).unrelated_to_quorum().next(next))?;
-    for node in &receipt.unheard {
-        output::warn(format!("node {node} does not answer; it will get the change when it does"));
-    }
+    super::inject::warn(&None, &receipt.unheard);
     match global.output {
         Format::Json => output::json(&receipt)?,
         Format::Name => {

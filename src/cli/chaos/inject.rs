@@ -7,11 +7,11 @@ use rustix::fs::FileType;
 
 use super::fault_args::{FaultArgs, FaultOptions};
 use crate::Global;
-use crate::common::etcd_connection::{self, EtcdConnectOptions};
 use crate::common::follower;
 use crate::common::job::{Job, Needs};
 use crate::failure::{CommandResult, Failure};
-use crate::output::{self, Format, Progress, WAITING_FOR_LEADER};
+use crate::output::{self, Progress, WAITING_FOR_LEADER};
+use kvraft_chaos::InvalidFault;
 use kvraft_chaos::catalog::ParsedFault;
 use kvraft_chaos::client::{ClientFaultKind, ClientInjection};
 use kvraft_chaos::follower::SelectsNodes;
@@ -32,10 +32,12 @@ async fn run(global: &Global, command: FaultArgs) -> CommandResult {
     let supervisor = global.cluster().supervisor().await?;
     let command = resolve_follower(&supervisor, command).await?;
     let status = supervisor.status().await?;
-    let members = status.nodes.iter().map(|node| node.node).collect();
     let FaultArgs { spec, options, mentions, .. } = command;
-    let known = mentions.iter().try_for_each(|(node, text)| node.check(text, &members));
-    known.map_err(|error| Failure::usage(error.to_string()))?;
+    if let Some((node, excerpt)) = mentions.iter().find(|(node, _)| status.node(*node).is_none()) {
+        let known = status.nodes.iter().map(|member| member.node).collect();
+        let why = InvalidFault::NoSuchNode { node: *node, known };
+        return Err(Failure::usage(format!("{why}\n{excerpt}")));
+    }
     let FaultOptions { lasts, flap, by, yes } = options;
     let duration_millis = lasts.map(|lasts| (lasts.as_millis() as u64).max(1));
     let by = by.unwrap_or_else(current_user);
@@ -52,11 +54,7 @@ async fn run(global: &Global, command: FaultArgs) -> CommandResult {
             inject_into_clients(global, &supervisor, &injection, yes).await
         }
     };
-    match injected {
-        Ok(()) => Ok(0),
-        Err(failure) if needs_leader => Err(failure),
-        Err(failure) => Err(failure.unrelated_to_quorum()),
-    }
+    injected.map_err(|failure| if needs_leader { failure } else { failure.unrelated_to_quorum() })
 }
 
 /// Runs `inject` with a progress line, and again after an election if the supervisor refuses it.
@@ -92,7 +90,7 @@ async fn inject_into_nodes(
     supervisor: &SupervisorClient,
     injection: &Injection,
     yes: bool,
-) -> Result<(), Failure> {
+) -> CommandResult {
     let inject = || supervisor.inject(injection, yes);
     report(global, &with_progress(supervisor, inject).await?)
 }
@@ -102,7 +100,7 @@ async fn inject_into_clients(
     supervisor: &SupervisorClient,
     injection: &ClientInjection,
     yes: bool,
-) -> Result<(), Failure> {
+) -> CommandResult {
     let known = named_clients::status(supervisor).await?.clients;
     check_known(injection.clients.iter().map(|spec| &spec.client), &known).map_err(|why| {
         let mut failure = match global.cluster().hosts() {
@@ -120,8 +118,7 @@ async fn inject_into_clients(
     {
         // The login must not suffer the faults of the client that the environment names.
         let direct = global.without_endpoints();
-        let etcd =
-            etcd_connection::client(&direct, &EtcdConnectOptions { timeout: LOGIN_TIMEOUT })?;
+        let etcd = direct.cluster().api_client(LOGIN_TIMEOUT)?;
         token = Some(etcd.authenticate(&login).await?);
     }
     let inject = || named_clients::inject(supervisor, injection, yes, token.clone());
@@ -137,11 +134,7 @@ async fn inject_into_clients(
     if injection.partition.len() == 1 {
         report_single_group(global, &summary, injected.id);
     }
-    match global.output {
-        Format::Json => output::json(&injected),
-        Format::Name => output::verbatim(injected.id.to_string()),
-        Format::Table => output::line(summary),
-    }
+    global.report(&injected, injected.id, summary)
 }
 
 fn describe_span(millis: Option<u64>) -> String {
@@ -157,7 +150,7 @@ fn current_user() -> String {
         .unwrap_or_else(|| format!("user {}", nix::unistd::getuid()))
 }
 
-fn report(global: &Global, injected: &InjectionResult) -> Result<(), Failure> {
+fn report(global: &Global, injected: &InjectionResult) -> CommandResult {
     let fault = &injected.fault;
     let span = fault.until_millis.map(|until| until.saturating_sub(fault.since_millis));
     let span = describe_span(span);
@@ -166,11 +159,7 @@ fn report(global: &Global, injected: &InjectionResult) -> Result<(), Failure> {
     if matches!(&fault.spec, FaultSpec::Partition { groups } if groups.len() == 1) {
         report_single_group(global, &summary, fault.id);
     }
-    match global.output {
-        Format::Json => output::json(injected),
-        Format::Name => output::verbatim(fault.id.to_string()),
-        Format::Table => output::line(summary),
-    }
+    global.report(injected, fault.id, summary)
 }
 
 /// Reports a partition with one group on standard error, if the output is hidden.
@@ -202,7 +191,7 @@ fn report_single_group(global: &Global, summary: &str, id: FaultId) {
     ));
 }
 
-fn warn(warning: &Option<String>, unheard: &[NodeId]) {
+pub(super) fn warn(warning: &Option<String>, unheard: &[NodeId]) {
     if let Some(warning) = warning {
         output::warn(warning);
     }

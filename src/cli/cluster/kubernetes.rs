@@ -72,7 +72,12 @@ impl Launcher {
             store_tls: tls.as_ref(),
             users: clients,
         })
-        .map_err(untested)?;
+        .map_err(|error| {
+            untested(ServerError {
+                why: format!("cannot start the API server: {error}"),
+                log: String::new(),
+            })
+        })?;
         named_clients::relay_api_server(&supervisor, server.address()).await?;
         for client in clients {
             add_client(&supervisor, directory, client).await?;
@@ -125,9 +130,8 @@ pub async fn stop(server: Option<ApiServer>) -> Result<(), Failure> {
     lasted.map_err(untested)
 }
 
-fn untested(error: ServerError) -> Failure {
-    let failure = Failure::new(Exit::Undecided, format!("{error}, so nothing was tested"));
-    Failure { log: error.log().to_owned(), ..failure }
+fn untested(ServerError { why, log }: ServerError) -> Failure {
+    Failure { log, ..Failure::new(Exit::Undecided, format!("{why}, so nothing was tested")) }
 }
 
 #[cfg(test)]

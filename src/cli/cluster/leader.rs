@@ -2,13 +2,10 @@
 
 use std::time::Duration;
 
-use serde::Serialize;
-
 use crate::Global;
 use crate::common::job::{Job, Needs};
 use crate::common::units::parse_positive_duration;
 use crate::failure::CommandResult;
-use crate::output::{self, Format};
 use kvraft_control::LeaderTransfer;
 use kvraft_handle::member::MemberName;
 
@@ -50,13 +47,6 @@ pub struct Transfer {
     pub timeout: Duration,
 }
 
-/// JSON output of the command.
-#[derive(Serialize)]
-struct LeaderOutput {
-    #[serde(flatten)]
-    handover: LeaderTransfer,
-}
-
 pub fn job(command: Leader) -> Job {
     Job::new(Needs::SUPERVISOR, command, run).also_on_any_etcd().changing_members()
 }
@@ -65,15 +55,10 @@ async fn run(global: &Global, command: Leader) -> CommandResult {
     let Leader::Transfer(Transfer { to, timeout }) = command;
     let handover = global.cluster().members().transfer_leadership(to.as_ref(), timeout).await?;
     let LeaderTransfer { from, to, term, took_millis } = handover;
-    match global.output {
-        Format::Json => output::json(&LeaderOutput { handover })?,
-        Format::Name => output::verbatim(to.to_string())?,
-        Format::Table if from == to => {
-            output::line(format!("node {to} is already the leader (term {term})"))?;
-        }
-        Format::Table => output::line(format!(
-            "node {from} transferred leadership to node {to} (term {term}) in {took_millis} ms"
-        ))?,
-    }
-    Ok(0)
+    let text = if from == to {
+        format!("node {to} is already the leader (term {term})")
+    } else {
+        format!("node {from} transferred leadership to node {to} (term {term}) in {took_millis} ms")
+    };
+    global.report(&handover, to, text)
 }

@@ -12,7 +12,6 @@ use crate::common::connection;
 use crate::common::job::{Job, Needs};
 use crate::common::units::{parse_positive_duration, short_duration};
 use crate::failure::CommandResult;
-use crate::output::{self, Format};
 use crate::{Global, cluster};
 use kvraft_handle::member::{Addition, Change, MemberName, Removal};
 use kvraft_types::NodeId;
@@ -170,22 +169,15 @@ fn print_change(
         Change::Made { node, .. } => (node, Some(took)),
         Change::Unneeded(node) => (node, None),
     };
-    match global.output {
-        Format::Json => {
-            let seconds = took.unwrap_or_default().as_secs_f64();
-            output::json(&ChangeOutput { action, node, role, seconds })?;
-        }
-        Format::Name => output::verbatim(node.to_string())?,
-        Format::Table => {
-            let role = role.unwrap_or_default();
-            output::line(match (took.map(short_duration), action) {
-                (None, _) => format!("node {node} is already a {role}"),
-                (Some(time), Action::Add) => format!("node {node} added as a {role} in {time}"),
-                (Some(time), Action::Promote) => format!("node {node} promoted to voter in {time}"),
-                (Some(time), Action::Remove) => format!("node {node} removed in {time}"),
-            })?;
-        }
-    }
+    let word = role.unwrap_or_default();
+    let text = match (took.map(short_duration), action) {
+        (None, _) => format!("node {node} is already a {word}"),
+        (Some(time), Action::Add) => format!("node {node} added as a {word} in {time}"),
+        (Some(time), Action::Promote) => format!("node {node} promoted to voter in {time}"),
+        (Some(time), Action::Remove) => format!("node {node} removed in {time}"),
+    };
+    let seconds = took.unwrap_or_default().as_secs_f64();
+    global.report(&ChangeOutput { action, node, role, seconds }, node, text)?;
     if let Change::Made { voters: Some(voters), .. } = change {
         cluster::warn_about_size(voters.count, voters.model);
     }

@@ -59,7 +59,8 @@ pub enum Node {
 #[derive(Clone, Debug, clap::Args)]
 pub struct Targets {
     /// IDs or roles of nodes, separated by commas or spaces; they are processed one after the other
-    #[arg(required = true, value_name = "NODES", value_parser = parse_nodes)]
+    #[arg(required = true, value_name = "NODES",
+        value_parser = |text: &str| chaos::nodes(text).map(Nodes))]
     pub targets: Vec<Nodes>,
     /// Proceed even if a protected cluster loses its quorum
     #[arg(long)]
@@ -70,11 +71,6 @@ pub struct Targets {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Nodes(pub Vec<chaos::NodeSelector>);
 
-fn parse_nodes(text: &str) -> Result<Nodes, String> {
-    let nodes = chaos::nodes(text).map_err(|error| error.why)?;
-    Ok(Nodes(nodes.into_iter().map(|named| named.who).collect()))
-}
-
 /// JSON output of the command.
 #[derive(Serialize)]
 struct NodeOutput {
@@ -82,22 +78,28 @@ struct NodeOutput {
     nodes: Vec<NodeId>,
 }
 
+impl Node {
+    /// Returns the action, its targets, and the word that reports it.
+    pub(crate) fn parts(&self) -> (Action, &Targets, &'static str) {
+        match self {
+            Node::Start(targets) => (Action::Start, targets, "started"),
+            Node::Stop(targets) => (Action::Stop, targets, "stopped"),
+            Node::Kill(targets) => (Action::Kill, targets, "killed"),
+            Node::Pause(targets) => (Action::Pause, targets, "paused"),
+            Node::Resume(targets) => (Action::Resume, targets, "resumed"),
+            Node::Restart(targets) => (Action::Restart, targets, "restarted"),
+        }
+    }
+}
+
 pub fn job(command: Node) -> Job {
     Job::new(Needs::Hosts, command, run)
 }
 
 async fn run(global: &Global, command: Node) -> CommandResult {
-    let (action, targets, done) = match command {
-        Node::Start(targets) => (Action::Start, targets, "started"),
-        Node::Stop(targets) => (Action::Stop, targets, "stopped"),
-        Node::Kill(targets) => (Action::Kill, targets, "killed"),
-        Node::Pause(targets) => (Action::Pause, targets, "paused"),
-        Node::Resume(targets) => (Action::Resume, targets, "resumed"),
-        Node::Restart(targets) => (Action::Restart, targets, "restarted"),
-    };
+    let (action, targets, done) = command.parts();
     let supervisor = global.cluster().supervisor().await?;
-    let mut selectors =
-        targets.targets.into_iter().flat_map(|Nodes(selectors)| selectors).collect::<Vec<_>>();
+    let mut selectors = Vec::from_iter(targets.targets.iter().flat_map(|nodes| nodes.0.clone()));
     resolve_follower(&supervisor, action, &mut selectors).await?;
     if let Some(unknown) = find_unknown_node(&supervisor, &selectors).await? {
         // An unknown ID stops the whole command before any action. The supervisor words the error,

@@ -3,7 +3,7 @@
 mod newer_logs;
 mod refill;
 
-use std::io::{self, BufRead, IsTerminal};
+use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -12,10 +12,11 @@ use serde::Serialize;
 
 use crate::Global;
 use crate::cluster::host_data::{FORCE_HINT, HostData, Replacement};
+use crate::common::confirmation::read_answer;
 use crate::common::connection;
 use crate::common::job::{Job, Needs};
 use crate::common::units::parse_positive_duration;
-use crate::failure::{CommandResult, Exit, Failure};
+use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format, Table, format_ids};
 use crate::storage::revision_bump::RevisionBump;
 use kvraft_config::{HostPort, PEER_PORT, PeerUrls, in_use};
@@ -141,7 +142,7 @@ async fn run(global: &Global, command: Recover) -> CommandResult {
     let mut done = None;
     if !command.dry_run {
         change.prepare()?;
-        confirm(global.name.as_str(), command)?;
+        confirm(global.name.as_str(), command).await?;
         done = Some(change.carry_out().await?);
     }
     if let Some(refill) = refill {
@@ -176,7 +177,7 @@ async fn recover_host(global: &Global, command: &Recover, path: &Path) -> Comman
     review(global, command, &proposal)?;
     let mut done = None;
     if !command.dry_run {
-        confirm(&identity.cluster.0.to_string(), command)?;
+        confirm(&identity.cluster.0.to_string(), command).await?;
         done = Some(recovery.carry_out().map_err(explain)?);
         in_use::clear(path);
     }
@@ -336,7 +337,7 @@ fn row(
 }
 
 /// Asks for confirmation, so that running this command by mistake loses nothing.
-fn confirm(name: &str, command: &Recover) -> Result<(), Failure> {
+async fn confirm(name: &str, command: &Recover) -> Result<(), Failure> {
     if command.yes {
         return Ok(());
     }
@@ -345,12 +346,7 @@ fn confirm(name: &str, command: &Recover) -> Result<(), Failure> {
             .next("review the plan with --dry-run, then pass --yes"));
     }
     output::note(format!("Type the name of the cluster ({name}) to continue:"));
-    let mut answer = String::new();
-    let read = io::stdin().lock().read_line(&mut answer);
-    match read {
-        Ok(_) if answer.trim() == name => Ok(()),
-        _ => Err(Failure::new(Exit::Failed, "not confirmed: nothing was changed")),
-    }
+    read_answer(|answer| answer == name).await
 }
 
 fn finish(

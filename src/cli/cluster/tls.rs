@@ -77,12 +77,9 @@ async fn run(global: &Global, Tls { mode, timeout, yes }: Tls) -> CommandResult 
         Err(error) => return Err(error.into()),
     };
     mode.write_to(&directory.cluster_toml())?;
-    match global.output {
-        Format::Json => output::json(&ClusterTlsOutput { from, mode })?,
-        Format::Name => output::verbatim(mode.as_str())?,
-        Format::Table if from == mode => output::line(format!("the TLS mode is {mode}"))?,
-        Format::Table => output::line(format!("the TLS mode is now {mode}"))?,
-    }
+    let now = if from == mode { "" } else { "now " };
+    let text = format!("the TLS mode is {now}{mode}");
+    global.report(&ClusterTlsOutput { from, mode }, mode, text)?;
     if global.output == Format::Table && from.scheme() != mode.scheme() {
         output::note(format!("new settings for etcd clients: {}", global.command("env")));
     }

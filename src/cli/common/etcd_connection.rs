@@ -1,11 +1,8 @@
-//! Connections from commands to servers of etcd's API.
+//! Options of the commands that use etcd's API.
 
 use std::time::Duration;
 
-use crate::Global;
 use crate::common::units;
-use crate::failure::Failure;
-use kvraft_etcd_client::Client;
 
 /// Options for reaching etcd's API.
 #[derive(Clone, Debug, clap::Args)]
@@ -18,19 +15,6 @@ pub struct EtcdConnectOptions {
         value_parser = units::parse_positive_duration
     )]
     pub timeout: Duration,
-}
-
-/// Creates the client for the cluster without connecting.
-pub fn client(global: &Global, reach: &EtcdConnectOptions) -> Result<Client, Failure> {
-    global.cluster().api_client(reach.timeout)
-}
-
-/// Creates the client for a command that a remedy names. It also accepts kvraft's own sockets.
-pub async fn maintenance_client(
-    global: &Global,
-    reach: &EtcdConnectOptions,
-) -> Result<Client, Failure> {
-    global.cluster().maintenance_client(reach.timeout).await
 }
 
 /// Parses the duration of a lease: a time in whole seconds, or a number of seconds.

@@ -155,10 +155,11 @@ async fn delete_range(
     let transaction = Transaction { success, ..Transaction::default() };
     let outcome = cluster.client.write(Operation::Transaction(transaction)).await?;
     let deleted = match &outcome.effect {
-        OperationResult::Transaction(result) => match &result.responses[..] {
-            [ResponseOp::DeleteRange { deleted, .. }] => *deleted,
-            _ => return Err(Failure::failed("unexpected response to a deletion")),
-        },
+        OperationResult::Transaction(result)
+            if let [ResponseOp::DeleteRange { deleted, .. }] = result.responses[..] =>
+        {
+            deleted
+        }
         _ => return Err(Failure::failed("unexpected response to a deletion")),
     };
     let revision = outcome.revision;

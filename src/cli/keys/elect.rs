@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::Global;
-use crate::common::etcd_connection::{self, EtcdConnectOptions, parse_ttl};
+use crate::common::etcd_connection::{EtcdConnectOptions, parse_ttl};
 use crate::common::interrupt::Interrupt;
 use crate::common::job::{Job, Needs};
 use crate::failure::{CommandResult, Failure};
@@ -67,7 +67,7 @@ async fn run(global: &Global, command: Elect) -> CommandResult {
 
 async fn campaign(global: &Global, command: &Elect, name: Bytes, value: Bytes) -> CommandResult {
     let mut interrupt = Interrupt::new()?;
-    let etcd = etcd_connection::client(global, &command.reach)?;
+    let etcd = global.cluster().api_client(command.reach.timeout)?;
     let attempt = async |lease| etcd.campaign(name.clone(), lease, value.clone()).await;
     let (hold, leadership) =
         held_lease::acquire(&etcd, command.ttl, &mut interrupt, attempt).await?;
@@ -85,7 +85,7 @@ async fn campaign(global: &Global, command: &Elect, name: Bytes, value: Bytes) -
 
 async fn listen(global: &Global, command: &Elect, name: Bytes) -> CommandResult {
     let mut interrupt = Interrupt::new()?;
-    let etcd = etcd_connection::client(global, &command.reach)?;
+    let etcd = global.cluster().api_client(command.reach.timeout)?;
     let mut observer = etcd.observe(name);
     loop {
         let observed = tokio::select! {

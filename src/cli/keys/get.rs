@@ -81,20 +81,12 @@ async fn run(global: &Global, command: Get) -> CommandResult {
         (true, _) => get_one(global, &cluster, &command, keys, consistency).await,
         (false, true) => {
             let query = Query::Range(command.want.request(&keys));
-            let (answer, node) = run_query(&cluster, &query, consistency).await?;
+            let (answer, node) = cluster.client.query(&query, consistency).await?;
             let Answer { count, revision, .. } = answer;
             print_count(global, count, revision, command.freshness.stale, node)
         }
         (false, false) => get_range(global, &cluster, &command, &keys, consistency).await,
     }
-}
-
-async fn run_query(
-    cluster: &ClusterConnection<'_>,
-    query: &Query,
-    consistency: Consistency,
-) -> Result<(Answer, Option<NodeId>), Failure> {
-    Ok(cluster.client.query(query, consistency).await?)
 }
 
 async fn get_one(
@@ -109,7 +101,7 @@ async fn get_one(
         None => Query::Get { key: keys.start.clone() },
         Some(_) => Query::Range(command.want.request(&keys)),
     };
-    let (answer, node) = run_query(cluster, &query, consistency).await?;
+    let (answer, node) = cluster.client.query(&query, consistency).await?;
     let (revision, stale) = (answer.revision, command.freshness.stale);
     if stale {
         // An etcd answers with its member's ID, which is not the number of a supervised node.

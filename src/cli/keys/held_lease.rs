@@ -47,40 +47,25 @@ pub async fn acquire<'a, T>(
     interrupt: &mut Interrupt,
     attempt: impl AsyncFn(LeaseId) -> Result<T, Error>,
 ) -> Result<(HeldLease<'a>, T), Failure> {
+    let interrupted = || Failure::new(Exit::Interrupted, "interrupted while waiting");
     loop {
         let held_lease = HeldLease::grant(etcd, ttl).await?;
-        let acquired = tokio::select! {
-            acquired = attempt(held_lease.lease.id) => acquired.map_err(AcquireError::Call),
-            lost = held_lease.keep_alive.lost() => Err(AcquireError::Lost(lost)),
-            () = interrupt.signalled() => {
-                held_lease.release().await;
-                return Err(Failure::new(Exit::Interrupted, "interrupted while waiting"));
-            }
-        };
-        let acquire_error = match acquired {
-            Ok(acquired) => return Ok((held_lease, acquired)),
-            Err(acquire_error) => acquire_error,
+        let reason_to_retry = tokio::select! {
+            acquired = attempt(held_lease.lease.id) => match acquired {
+                Ok(acquired) => return Ok((held_lease, acquired)),
+                Err(error) if error.kind == Kind::Refused => Err(error.into()),
+                Err(error) => Ok(error.to_string()),
+            },
+            lost = held_lease.lost() => Ok(lost.to_string()),
+            () = interrupt.signalled() => Err(interrupted()),
         };
         held_lease.release().await;
-        match acquire_error {
-            AcquireError::Call(error) if error.kind == Kind::Refused => {
-                return Err(error.into());
-            }
-            AcquireError::Call(error) => output::warn(format!("{error}; rejoining the queue")),
-            AcquireError::Lost(lost) => output::warn(format!("{lost}; rejoining the queue")),
-        }
+        output::warn(format!("{}; rejoining the queue", reason_to_retry?));
         tokio::select! {
             () = sleep(RETRY_DELAY) => {}
-            () = interrupt.signalled() => {
-                return Err(Failure::new(Exit::Interrupted, "interrupted while waiting"));
-            }
+            () = interrupt.signalled() => return Err(interrupted()),
         }
     }
-}
-
-enum AcquireError {
-    Call(Error),
-    Lost(LeaseLost),
 }
 
 impl<'a> HeldLease<'a> {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::common::etcd_connection::{self, EtcdConnectOptions, parse_ttl};
+use crate::common::etcd_connection::{EtcdConnectOptions, parse_ttl};
 use crate::common::interrupt::Interrupt;
 use crate::common::job::{Job, Needs};
 use crate::common::subprocess;
@@ -61,13 +61,6 @@ pub struct Lock {
     pub reach: EtcdConnectOptions,
 }
 
-/// Lock held by this process.
-struct HeldLock {
-    key: Bytes,
-    /// Create revision of the key, used as the fencing token.
-    token: Revision,
-}
-
 pub fn job(command: Lock) -> Job {
     Job::new(Needs::Nodes, command, run)
 }
@@ -75,27 +68,25 @@ pub fn job(command: Lock) -> Job {
 async fn run(global: &Global, command: Lock) -> CommandResult {
     let name = command.encoding.parse_key(&command.lock)?;
     let mut interrupt = Interrupt::new()?;
-    let etcd = etcd_connection::client(global, &command.reach)?;
+    let etcd = global.cluster().api_client(command.reach.timeout)?;
     let attempt = async |lease| etcd.lock(name.clone(), lease).await;
     let (held_lease, key) =
         held_lease::acquire(&etcd, command.ttl, &mut interrupt, attempt).await?;
-    let outcome = match fencing_token(&etcd, &key).await {
-        Ok(token) => {
-            let locked = HeldLock { key, token };
-            match command.command.is_empty() {
-                true => {
-                    until_interrupted(global, &command, &held_lease, &locked, &mut interrupt).await
-                }
-                false => run_command(&command, &held_lease, &locked).await,
-            }
+    let work = async {
+        let token = fencing_token(&etcd, &key).await?;
+        if !command.command.is_empty() {
+            return run_command(&command, &held_lease, &key, token).await;
         }
-        Err(failure) => Err(failure),
+        held_lease.print(global, command.encoding, "locked as", &key, token)?;
+        let lost = format!("the lock `{}` was lost", command.lock.display());
+        held_lease.until_interrupted(&mut interrupt, &lost).await
     };
+    let outcome = work.await;
     held_lease.release().await;
     outcome
 }
 
-/// Returns the fencing token of the lock, or a failure if its key is gone.
+/// Returns the fencing token, which is the create revision of the key. Fails if that is gone.
 async fn fencing_token(etcd: &Client, key: &Bytes) -> Result<Revision, Failure> {
     let request = pb::RangeRequest { key: key.clone(), ..Default::default() };
     let response = etcd.range(request).await?;
@@ -109,40 +100,24 @@ async fn fencing_token(etcd: &Client, key: &Bytes) -> Result<Revision, Failure> 
 async fn run_command(
     command: &Lock,
     held_lease: &HeldLease<'_>,
-    locked: &HeldLock,
+    key: &[u8],
+    token: Revision,
 ) -> CommandResult {
     use std::os::unix::ffi::OsStrExt;
     let mut spawned = subprocess::command(&command.command)?;
     spawned
-        .env("KVRAFT_LOCK_KEY", std::ffi::OsStr::from_bytes(&locked.key))
-        .env("KVRAFT_FENCING_TOKEN", locked.token.to_string());
+        .env("KVRAFT_LOCK_KEY", std::ffi::OsStr::from_bytes(key))
+        .env("KVRAFT_FENCING_TOKEN", token.to_string());
     let mut spawned = subprocess::spawn(spawned)?;
+    let shown = command.lock.display();
     tokio::select! {
         code = subprocess::wait(&mut spawned) => return code,
         lost = held_lease.lost() => {
-            let shown = command.lock.display();
             output::warn(format!("the lock `{shown}` was lost: {lost}; terminating the command"));
         }
     }
     let ended = subprocess::terminate(&spawned, GRACE.min(command.ttl / 4)).await;
     ended.map_err(|error| Failure::failed(format!("cannot terminate the command: {error}")))?;
-    Err(lock_lost(command))
-}
-
-fn lock_lost(command: &Lock) -> Failure {
-    let shown = command.lock.display();
-    Failure::failed(format!("the lock `{shown}` was lost, and the command was terminated"))
-        .next("check how far the command got; the next holder has a higher fencing token")
-}
-
-async fn until_interrupted(
-    global: &Global,
-    command: &Lock,
-    held_lease: &HeldLease<'_>,
-    locked: &HeldLock,
-    interrupt: &mut Interrupt,
-) -> CommandResult {
-    held_lease.print(global, command.encoding, "locked as", &locked.key, locked.token)?;
-    let lost = format!("the lock `{}` was lost", command.lock.display());
-    held_lease.until_interrupted(interrupt, &lost).await
+    Err(Failure::failed(format!("the lock `{shown}` was lost, and the command was terminated"))
+        .next("check how far the command got; the next holder has a higher fencing token"))
 }

@@ -10,14 +10,12 @@ use serde::Serialize;
 
 use crate::Global;
 use crate::common::connection::{self, ConnectOptions};
-use crate::common::etcd_connection::{EtcdConnectOptions, maintenance_client, parse_ttl};
+use crate::common::etcd_connection::parse_ttl;
 use crate::common::job::{Job, Needs};
 use crate::failure::{CommandResult, Failure};
 use crate::keys::key_encoding::{Encoding, JsonItem, JsonKey, parse_lease, printable};
 use crate::output::{self, Format};
-use kvraft_kv::{
-    KeyValue, Operation, OperationResult, PutRequest, RequestOp, ResponseOp, Transaction,
-};
+use kvraft_kv::{Operation, OperationResult, PutRequest, RequestOp, ResponseOp, Transaction};
 use kvraft_limits::LARGEST_REQUEST_BYTES;
 use kvraft_text::limited;
 use kvraft_types::{LeaseId, NodeId, Revision};
@@ -101,13 +99,6 @@ struct PutOutput<'a> {
     prev: Option<Option<JsonItem<'a>>>,
 }
 
-/// Result of a put.
-struct PutResult {
-    revision: Revision,
-    existed: bool,
-    prev: Option<KeyValue>,
-}
-
 pub fn job(command: Put) -> Job {
     Job::new(Needs::Nodes, command, run)
 }
@@ -118,8 +109,7 @@ async fn run(global: &Global, mut command: Put) -> CommandResult {
     let shown = command.encoding.show(&key);
     let cluster = connection::connect(global, &command.reach, command.node).await?;
     if let Some(ttl) = command.ttl {
-        let reach = EtcdConnectOptions { timeout: command.reach.timeout };
-        let etcd = maintenance_client(global, &reach).await?;
+        let etcd = global.cluster().maintenance_client(command.reach.timeout).await?;
         command.how.lease = Some(etcd.lease_grant(ttl, LeaseId::default()).await?.id);
     }
     let operation = match command.how == PutOptions::default() {
@@ -134,41 +124,32 @@ async fn run(global: &Global, mut command: Put) -> CommandResult {
     let written = cluster.client.write(operation).await;
     let outcome =
         written.map_err(|error| Failure::from(error).with_context(format!("key `{shown}`")))?;
-    let put = put_result(outcome)?;
+    let revision = outcome.revision;
+    let (existed, prev) = match &outcome.effect {
+        OperationResult::Put { existed } => (*existed, None),
+        OperationResult::Transaction(result)
+            if let [ResponseOp::Put { prev }] = &result.responses[..] =>
+        {
+            (prev.is_some(), prev.as_ref())
+        }
+        _ => return Err(Failure::failed("unexpected response to a put")),
+    };
     match global.output {
         Format::Json => {
-            let item = |item| JsonItem { item, key_only: false };
-            output::json(&PutOutput {
-                key: JsonKey(&key),
-                revision: put.revision,
-                existed: put.existed,
-                prev: command.how.prev_kv.then_some(put.prev.as_ref().map(item)),
-            })?;
+            let prev = prev.map(|item| JsonItem { item, key_only: false });
+            let prev = command.how.prev_kv.then_some(prev);
+            output::json(&PutOutput { key: JsonKey(&key), revision, existed, prev })?;
         }
         Format::Name => output::verbatim(shown)?,
         Format::Table => {
-            let what = if put.existed { "replaced" } else { "created" };
-            output::line(format!("ok, {what} at revision {}", put.revision))?;
-            if let Some(prev) = put.prev.filter(|_| command.how.prev_kv) {
+            let what = if existed { "replaced" } else { "created" };
+            output::line(format!("ok, {what} at revision {revision}"))?;
+            if let Some(prev) = prev.filter(|_| command.how.prev_kv) {
                 output::verbatim(format!("before: {}", printable(&prev.value)))?;
             }
         }
     }
     Ok(0)
-}
-
-fn put_result(outcome: kvraft_kv::Outcome) -> Result<PutResult, Failure> {
-    let revision = outcome.revision;
-    match outcome.effect {
-        OperationResult::Put { existed } => Ok(PutResult { revision, existed, prev: None }),
-        OperationResult::Transaction(result) => match &result.responses[..] {
-            [ResponseOp::Put { prev }] => {
-                Ok(PutResult { revision, existed: prev.is_some(), prev: prev.clone() })
-            }
-            _ => Err(Failure::failed("unexpected response to a put")),
-        },
-        _ => Err(Failure::failed("unexpected response to a put")),
-    }
 }
 
 /// Returns the value given on the command line, or reads it from standard input for `-`.

@@ -3,7 +3,7 @@
 use serde::Serialize;
 
 use crate::Global;
-use crate::common::etcd_connection::{self, EtcdConnectOptions};
+use crate::common::etcd_connection::EtcdConnectOptions;
 use crate::common::interrupt::Interrupt;
 use crate::common::job::{Job, Needs};
 use crate::failure::{CommandResult, Failure};
@@ -71,7 +71,7 @@ pub fn job(command: Watch) -> Job {
 async fn run(global: &Global, command: Watch) -> CommandResult {
     let keys = command.selection.keys(command.encoding)?;
     let mut interrupt = Interrupt::new()?;
-    let etcd = etcd_connection::client(global, &command.reach)?;
+    let etcd = global.cluster().api_client(command.reach.timeout)?;
     let (key, range_end) = keys.to_etcd();
     let mut watcher = etcd.watch(
         WatchOptions::default()

@@ -4,7 +4,7 @@ use serde::Serialize;
 
 use crate::Global;
 use crate::common::confirmation::Confirmation;
-use crate::common::etcd_connection::{self, EtcdConnectOptions};
+use crate::common::etcd_connection::EtcdConnectOptions;
 use crate::common::job::{Job, Needs};
 use crate::failure::CommandResult;
 use crate::output::{self, Format};
@@ -70,7 +70,7 @@ pub fn job(command: Alarm) -> Job {
 async fn run(global: &Global, command: Alarm) -> CommandResult {
     let (Alarm::List(List { reach }) | Alarm::Disarm(Disarm { reach, .. })) = &command;
     let disarm = matches!(command, Alarm::Disarm(_));
-    let etcd = etcd_connection::maintenance_client(global, reach).await?;
+    let etcd = global.cluster().maintenance_client(reach.timeout).await?;
     let active = etcd.alarms().await?;
     if let Alarm::Disarm(Disarm { confirmation, .. }) = &command
         && active.iter().any(|it| it.alarm == AlarmType::Corrupt as i32)
@@ -118,9 +118,7 @@ async fn warn_if_still_full(global: &Global) {
 
 fn alarm_row(alarm: &AlarmMember) -> AlarmRow {
     let name = match AlarmType::try_from(alarm.alarm) {
-        Ok(AlarmType::Nospace) => "nospace".to_owned(),
-        Ok(AlarmType::Corrupt) => "corrupt".to_owned(),
-        Ok(AlarmType::None) => "none".to_owned(),
+        Ok(kind) => kind.as_str_name().to_lowercase(),
         Err(_) => format!("alarm {}", alarm.alarm),
     };
     AlarmRow { node: NodeId(alarm.member_id), alarm: name }

@@ -1,6 +1,6 @@
 //! `kvctl console`: web page for monitoring the cluster and injecting faults.
 
-use serde::Serialize;
+use serde_json::json;
 
 use crate::Global;
 use crate::common::browser;
@@ -33,12 +33,6 @@ pub struct Console {
     pub no_open: bool,
 }
 
-/// JSON output of the command.
-#[derive(Serialize)]
-struct ConsoleOutput<'u> {
-    url: &'u str,
-}
-
 pub fn job(command: Console) -> Job {
     Job::new(Needs::Session, command, run)
 }
@@ -54,7 +48,7 @@ async fn run(global: &Global, command: Console) -> CommandResult {
     let url =
         format!("{}://{}/console#token={}", mode.scheme(), status.http_address, token.as_str());
     match global.output {
-        Format::Json => output::json(&ConsoleOutput { url: &url })?,
+        Format::Json => output::json(&json!({ "url": url }))?,
         Format::Name | Format::Table => output::verbatim(&url)?,
     }
     if mode.connects_with_tls() && global.output == Format::Table {

@@ -5,7 +5,6 @@ use serde::Serialize;
 use crate::Global;
 use crate::common::job::{Job, Needs};
 use crate::failure::CommandResult;
-use crate::output::{self, Format};
 use kvraft_observe::build_info;
 
 /// Print the version of kvctl
@@ -32,14 +31,7 @@ pub fn job(command: Version) -> Job {
 
 fn run(global: &Global) -> CommandResult {
     let version = env!("CARGO_PKG_VERSION");
-    match global.output {
-        Format::Json => output::json(&VersionOutput {
-            version,
-            build: build_info::profile(),
-            commit: build_info::commit(),
-        })?,
-        Format::Name => output::verbatim(version)?,
-        Format::Table => output::line(format!("kvctl {}", build_info::long_version()))?,
-    }
-    Ok(0)
+    let json =
+        VersionOutput { version, build: build_info::profile(), commit: build_info::commit() };
+    global.report(&json, version, format!("kvctl {}", build_info::long_version()))
 }

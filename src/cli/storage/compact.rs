@@ -9,7 +9,7 @@ use crate::common::confirmation::Confirmation;
 use crate::common::connection::{self, ConnectOptions};
 use crate::common::job::{Job, Needs};
 use crate::failure::CommandResult;
-use crate::output::{self, Format, Progress};
+use crate::output::{self, Progress};
 use kvraft_kv::{Operation, Query, Refusal};
 use kvraft_protocol::Consistency;
 use kvraft_types::Revision;
@@ -75,12 +75,6 @@ async fn run(global: &Global, command: Compact) -> CommandResult {
     if !has_finished {
         output::warn("a member is still removing the old revisions from its file");
     }
-    match global.output {
-        Format::Json => output::json(&CompactOutput { compacted, revision })?,
-        Format::Name => output::verbatim(compacted.to_string())?,
-        Format::Table => {
-            output::line(format!("ok, compacted history before revision {compacted}"))?
-        }
-    }
-    Ok(0)
+    let text = format!("ok, compacted history before revision {compacted}");
+    global.report(&CompactOutput { compacted, revision }, compacted, text)
 }

@@ -8,7 +8,6 @@ use serde::Serialize;
 
 use crate::Global;
 use crate::common::confirmation::Confirmation;
-use crate::common::etcd_connection::{self, EtcdConnectOptions};
 use crate::common::job::{Job, Needs};
 use crate::common::member_by_member::{self, Procedure};
 use crate::common::units::{parse_positive_duration, short_duration};
@@ -78,8 +77,7 @@ pub fn job(command: Defrag) -> Job {
 
 async fn run(global: &Global, command: Defrag) -> CommandResult {
     let timeout = command.timeout;
-    let reach = EtcdConnectOptions { timeout: timeout.min(CALL_TIMEOUT) };
-    let etcd = etcd_connection::maintenance_client(global, &reach).await?;
+    let etcd = global.cluster().maintenance_client(timeout.min(CALL_TIMEOUT)).await?;
     let risk = "A member answers no request while it is defragmented.";
     let Targets { clients, unreached } = Targets::of(global, &etcd, command.cluster).await?;
     command.confirmation.ask(global, risk).await?;
@@ -168,17 +166,6 @@ impl fmt::Display for Member {
     }
 }
 
-/// Reason why a step has failed.
-enum StepError {
-    /// The member is down or has refused, so the next one may follow.
-    NoEffect(Error),
-    /// The member runs but serves no reads, for example because of an earlier defragmentation.
-    Busy(Error),
-    Unknown(Error),
-    /// The member has finished, but serves no reads.
-    NotBack(Error),
-}
-
 struct Defragmentation<'a> {
     global: &'a Global,
     timeout: Duration,
@@ -188,12 +175,19 @@ struct Defragmentation<'a> {
 }
 
 impl Defragmentation<'_> {
-    async fn defragment(&self, member: &Client) -> Result<(), StepError> {
+    /// Returns the error of a member that is down or has refused, so that the next one may follow.
+    async fn defragment(&self, member: &Client) -> Result<Option<Error>, Failure> {
+        let not_serving = |what, error| {
+            let hint = "run the command again once that node serves, or stop that node first";
+            overdue(member, what, &error).next(hint)
+        };
         match read_from(member, true).await {
-            Err(error) if error.is_unreachable() => return Err(StepError::NoEffect(error)),
+            Err(error) if error.is_unreachable() => return Ok(Some(error)),
             Err(_) => {
+                // An earlier defragmentation may still run.
                 let waiting = with_timeout(member, self.timeout.min(BUSY_TIMEOUT));
-                read_from(&waiting, true).await.map_err(StepError::Busy)?;
+                let served = read_from(&waiting, true).await;
+                served.map_err(|error| not_serving("has served no read", error))?;
             }
             Ok(()) => {}
         }
@@ -203,32 +197,24 @@ impl Defragmentation<'_> {
         if was_current && !finish_compaction(member, self.timeout).await {
             output::warn(format!("{} is still compacting, so it frees less", member.endpoint()));
         }
-        defragment(member, self.timeout).await.map_err(|error| match error.kind {
-            Kind::Unknown => StepError::Unknown(error),
-            Kind::Refused | Kind::Unavailable => StepError::NoEffect(error),
-        })?;
-        read_from(&with_timeout(member, self.timeout), !was_current)
-            .await
-            .map_err(StepError::NotBack)
+        match defragment(member, self.timeout).await {
+            Err(error) if error.kind == Kind::Unknown => {
+                return Err(overdue(member, "may still be defragmenting: outcome unknown", &error)
+                    .next("run the command again, if necessary with a longer --timeout"));
+            }
+            Err(error) => return Ok(Some(error)),
+            Ok(()) => {}
+        }
+        let served = read_from(&with_timeout(member, self.timeout), !was_current).await;
+        served.map_err(|error| not_serving("has finished, but has served no read", error))?;
+        Ok(None)
     }
 }
 
-impl StepError {
-    /// Returns the failure that ends the command, if this error requires that.
-    fn to_failure(&self, member: &Member) -> Option<Failure> {
-        let (what, error) = match self {
-            StepError::NoEffect(_) => return None,
-            StepError::Busy(error) => ("has served no read", error),
-            StepError::Unknown(error) => ("may still be defragmenting: outcome unknown", error),
-            StepError::NotBack(error) => ("has finished, but has served no read", error),
-        };
-        let hint = match self {
-            StepError::Unknown(_) => "run the command again, if necessary with a longer --timeout",
-            _ => "run the command again once that node serves, or stop that node first",
-        };
-        let waited = short_duration(error.waited);
-        Some(Failure::failed(format!("{member} {what} after {waited}: {}", error.text)).next(hint))
-    }
+/// Returns the failure of a member that is busy with a defragmentation, which ends the command.
+fn overdue(member: &Client, what: &str, error: &Error) -> Failure {
+    let waited = short_duration(error.waited);
+    Failure::failed(format!("{} {what} after {waited}: {}", member.endpoint(), error.text))
 }
 
 impl Procedure for Defragmentation<'_> {
@@ -243,16 +229,15 @@ impl Procedure for Defragmentation<'_> {
         let began = Instant::now();
         // Ctrl-C leaves this result.
         self.results[member.position].error = Some("outcome unknown: interrupted".to_owned());
-        let outcome = self.defragment(&member.client).await.err();
-        let failure = outcome.as_ref().and_then(|error| error.to_failure(member));
+        let outcome = self.defragment(&member.client).await;
         let result = &mut self.results[member.position];
         result.seconds = began.elapsed().as_secs_f64();
-        result.error = failure.as_ref().map(|failure| failure.message.clone());
-        if let Some(StepError::NoEffect(error)) = outcome {
+        result.error = outcome.as_ref().err().map(ToString::to_string);
+        if let Some(error) = outcome? {
             result.error = Some(error.to_string());
             self.last_error = Some(error);
         }
-        failure.map_or(Ok(()), Err)
+        Ok(())
     }
 
     fn report(&self, member: &Member) -> Result<(), Failure> {

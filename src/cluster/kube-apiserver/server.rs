@@ -55,28 +55,12 @@ pub struct ServerOptions<'a> {
     pub users: &'a [String],
 }
 
-#[derive(Debug, thiserror::Error)]
-pub enum ServerError {
-    #[error("cannot start the API server: {0}")]
-    Start(#[from] io::Error),
-    #[error("the API server ended with {exit}")]
-    Exited { exit: Exit, log: String },
-    #[error("the API server was not ready after {} s", START_TIMEOUT.as_secs())]
-    NotReady { log: String },
-    #[error("the API server stopped answering")]
-    Unresponsive { log: String },
-}
-
-impl ServerError {
-    /// Returns the last lines that the server has written.
-    pub fn log(&self) -> &str {
-        match self {
-            ServerError::Start(_) => "",
-            ServerError::Exited { log, .. }
-            | ServerError::NotReady { log }
-            | ServerError::Unresponsive { log } => log,
-        }
-    }
+/// Reason why a server does not serve.
+#[derive(Debug)]
+pub struct ServerError {
+    pub why: String,
+    /// Last lines that the server has written.
+    pub log: String,
 }
 
 /// Running server. It ends when this value is dropped, or when this process exits.
@@ -87,7 +71,7 @@ pub struct ApiServer {
 }
 
 impl ApiServer {
-    pub fn spawn(options: ServerOptions<'_>) -> Result<ApiServer, ServerError> {
+    pub fn spawn(options: ServerOptions<'_>) -> io::Result<ApiServer> {
         let address = choose_port()?;
         let files = Files::of(options.cluster);
         files.create(options.users)?;
@@ -115,9 +99,9 @@ impl ApiServer {
             self.probe.create(SERVICE_RANGES, &envtest_range()).await;
         };
         tokio::select! {
-            ready = timeout(START_TIMEOUT, ready) => {
-                ready.map_err(|_| ServerError::NotReady { log: self.last_lines() })
-            }
+            ready = timeout(START_TIMEOUT, ready) => ready.map_err(|_| {
+                self.error(&format!("was not ready after {} s", START_TIMEOUT.as_secs()))
+            }),
             exited = self.exited() => Err(exited),
         }
     }
@@ -125,7 +109,7 @@ impl ApiServer {
     /// Waits until the server exits.
     pub async fn exited(&self) -> ServerError {
         let exit = self.reaper.ended().await.unwrap_or(Exit::Unknown);
-        ServerError::Exited { exit, log: self.last_lines() }
+        self.error(&format!("ended with {exit}"))
     }
 
     /// Fails if the server has exited, or is about to.
@@ -135,7 +119,7 @@ impl ApiServer {
             return Ok(());
         }
         let exited = timeout(EXIT_TIMEOUT, self.exited()).await;
-        Err(exited.unwrap_or_else(|_| ServerError::Unresponsive { log: self.last_lines() }))
+        Err(exited.unwrap_or_else(|_| self.error("stopped answering")))
     }
 
     /// Returns the server's own address, which no fault of a client affects.
@@ -160,8 +144,9 @@ impl ApiServer {
         let _ = self.reaper.send(Signal::Terminate);
     }
 
-    fn last_lines(&self) -> String {
-        spawn::last_lines(&self.files.log(), SHOWN_LINES)
+    fn error(&self, what: &str) -> ServerError {
+        let log = spawn::last_lines(&self.files.log(), SHOWN_LINES);
+        ServerError { why: format!("the API server {what}"), log }
     }
 }
 

@@ -63,12 +63,6 @@ struct SidecarRuntime {
     problem: Option<String>,
 }
 
-/// Reason why a program is not being watched.
-enum WatchOutcome {
-    Exited(String),
-    Unwanted,
-}
-
 /// Cluster beside which the programs run.
 pub trait MonitoredCluster {
     /// Returns the settings in the cluster's state file.
@@ -343,11 +337,11 @@ impl Monitoring {
             let log = MonitoringPaths::of(&self.directory).log(sidecar);
             let logged =
                 open_stderr_file(&log).and_then(|it| it.metadata()).map_or(0, |it| it.len());
-            let over = match self.adopt_or_start(sidecar) {
+            let exit = match self.adopt_or_start(sidecar) {
                 Ok(process) => self.watch_sidecar(sidecar, version, &process, logged).await,
-                Err(error) => WatchOutcome::Exited(format!("cannot be started: {error}")),
+                Err(error) => Some(format!("cannot be started: {error}")),
             };
-            let WatchOutcome::Exited(why) = over else { continue };
+            let Some(why) = exit else { continue };
             if began.elapsed() >= BACKOFF_RESET_AFTER {
                 backoff = MIN_BACKOFF;
             }
@@ -416,13 +410,14 @@ impl Monitoring {
 
     /// Watches the program until it exits, or stops it when it is unwanted or its settings change.
     /// Its own output begins after the first `logged` bytes of its log.
+    /// Returns how the program has exited, or `None` if it was stopped.
     async fn watch_sidecar(
         &self,
         sidecar: Sidecar,
         version: u64,
         process: &Process,
         logged: u64,
-    ) -> WatchOutcome {
+    ) -> Option<String> {
         let log = MonitoringPaths::of(&self.directory).log(sidecar);
         let ready = async {
             while !self.is_sidecar_ready(sidecar).await {
@@ -439,7 +434,7 @@ impl Monitoring {
                 let how = ended.map_or_else(|error| error.to_string(), |exit| exit.to_string());
                 let output = last_lines_from(&log, logged, 3);
                 let output = if output.is_empty() { output } else { format!(": {output}") };
-                return WatchOutcome::Exited(format!("exited, {how}{output}"));
+                return Some(format!("exited, {how}{output}"));
             }
             () = self.wait_until_unwanted(sidecar, version) => {}
             () = ready => {}
@@ -447,7 +442,7 @@ impl Monitoring {
         self.set_sidecar_state(sidecar, SidecarState::Stopping, None);
         stop(process).await;
         self.set_process(sidecar, None, 0);
-        WatchOutcome::Unwanted
+        None
     }
 
     /// Records in the history which alerts begin and end while Prometheus runs. Runs forever.

@@ -72,17 +72,13 @@ impl MonitoringAddresses {
         self.0.values().copied()
     }
 
-    pub(crate) fn get(&self, sidecar: Sidecar) -> Option<SocketAddr> {
-        self.0.get(&sidecar).copied()
-    }
-
     pub(crate) fn set(&mut self, sidecar: Sidecar, address: SocketAddr) {
         self.0.insert(sidecar, address);
     }
 
     /// Returns the program's address. Chooses one if it has none yet.
     pub(crate) fn get_or_choose(&mut self, sidecar: Sidecar) -> io::Result<SocketAddr> {
-        self.get(sidecar).map_or_else(|| self.choose(sidecar), Ok)
+        self.0.get(&sidecar).copied().map_or_else(|| self.choose(sidecar), Ok)
     }
 
     /// Gives the program a new address.

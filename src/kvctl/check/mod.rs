@@ -17,6 +17,7 @@ use std::time::{Duration, Instant};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
+use crate::experiment::exit_code;
 use kvraft_checker::check_history;
 use kvraft_checker::evidence::why_without_evidence;
 use kvraft_checker::history::{History, KeyKind, MAX_LINE, Reader};
@@ -28,6 +29,7 @@ use kvraft_cli::common::units;
 use kvraft_cli::failure::{CommandResult, Exit, Failure};
 use kvraft_cli::output::Progress;
 use kvraft_text::TextReader;
+use kvraft_trial::TrialVerdict;
 use kvraft_trial::experiment::judgement::Judgement;
 use kvraft_trial::known_bugs::BugMatches;
 use kvraft_trial::memory_limit::MemoryLimit;
@@ -185,7 +187,7 @@ async fn run(global: &Global, command: Check) -> CommandResult {
         render::write_junit(&render::junit("kvctl check", &checked), path)?;
     }
     render::print_verdict(global, &checked)?;
-    Ok(checked.exit_code())
+    Ok(exit_code(&[checked.verdict()]))
 }
 
 impl CheckResult<'_> {
@@ -231,13 +233,11 @@ impl CheckResult<'_> {
         }
     }
 
-    /// Returns the exit code. One violated key suffices for a violation, and an unknown key is
-    /// never valid.
-    fn exit_code(&self) -> u8 {
+    fn verdict(&self) -> TrialVerdict {
         match (self.violated(), self.unknown()) {
-            (0, 0) if self.why_without_evidence().is_none() => 0,
-            (0, _) => Exit::Undecided as u8,
-            _ => Exit::Violated as u8,
+            (0, 0) if self.why_without_evidence().is_none() => TrialVerdict::Valid,
+            (0, _) => TrialVerdict::Unknown,
+            _ => TrialVerdict::Violation,
         }
     }
 }

@@ -89,11 +89,7 @@ pub fn to_json<'a>(checked: &CheckResult<'a>) -> CheckJson<'a> {
         _ => None,
     });
     CheckJson {
-        verdict: match (checked.violated(), checked.unknown()) {
-            (0, 0) if checked.why_without_evidence().is_none() => "valid",
-            (0, _) => "unknown",
-            _ => "violation",
-        },
+        verdict: checked.verdict().name(),
         operations: checked.history.counts(),
         keys: checked.count(|_| true),
         keys_valid: checked.count(|judged| matches!(judged, SubjectVerdict::Valid)),

@@ -8,6 +8,7 @@ use std::ffi::OsString;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Command, FromArgMatches};
 
+use super::Parsed;
 use super::line::Line;
 use super::synonyms::{SHORT_FORMS, SYNONYMS, Synonym, Treatment};
 use super::{pattern, similar};
@@ -15,16 +16,6 @@ use crate::Arguments;
 
 /// Maximum number of corrections to one line.
 const MAX_STEPS: usize = 8;
-
-#[derive(Debug)]
-pub enum Correction {
-    /// The line uses only short forms and harmless synonyms.
-    Accepted(Box<Arguments>),
-    /// The line is invalid, and the user probably meant this one.
-    Suggested { error: clap::Error, meant: String },
-    /// The line asks for help, or is invalid for a reason that only the user can correct.
-    None(clap::Error),
-}
 
 /// Confidence in a correction. A line has that of its least certain step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -50,12 +41,12 @@ impl Corrector {
         Corrector { root, clusters }
     }
 
-    pub fn correct(mut self, words: &[OsString]) -> Correction {
+    pub fn correct(mut self, words: &[OsString]) -> Parsed {
         let mut line = Line::new(words);
         // The last error that is about the user's own words.
         let mut own_error = match try_parse(&mut self.root, words) {
-            Ok(arguments) => return Correction::Accepted(Box::new(arguments)),
-            Err(error) if !error.use_stderr() => return Correction::None(error),
+            Ok(arguments) => return Parsed::Run(Box::new(arguments)),
+            Err(error) if !error.use_stderr() => return Parsed::Message(error),
             Err(error) => error,
         };
         let mut later_error: Option<clap::Error> = None;
@@ -67,12 +58,12 @@ impl Corrector {
             confidence = confidence.min(step_confidence);
             let is_harmless = confidence == Confidence::Harmless;
             match try_parse(&mut self.root, &line.arguments()) {
-                Ok(arguments) if is_harmless => return Correction::Accepted(Box::new(arguments)),
+                Ok(arguments) if is_harmless => return Parsed::Run(Box::new(arguments)),
                 Ok(_) => {
-                    return Correction::Suggested { error: own_error, meant: line.to_string() };
+                    return Parsed::Mistake { error: own_error, meant: line.to_string() };
                 }
                 Err(help) if !help.use_stderr() && confidence > Confidence::Spelling => {
-                    return Correction::None(help);
+                    return Parsed::Message(help);
                 }
                 Err(error) if is_harmless && is_about(&error, words) => {
                     own_error = error;
@@ -85,8 +76,8 @@ impl Corrector {
         let is_command_unknown = own_error.kind() == ErrorKind::InvalidSubcommand;
         let later_error = later_error.filter(|_| is_command_unknown);
         match later_error.and_then(|error| self.nearest(&line, &error, confidence)) {
-            Some(meant) => Correction::Suggested { error: own_error, meant },
-            None => Correction::None(own_error),
+            Some(meant) => Parsed::Mistake { error: own_error, meant },
+            None => Parsed::Message(own_error),
         }
     }
 

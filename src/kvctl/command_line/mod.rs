@@ -21,7 +21,7 @@ use clap::CommandFactory;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
 use crate::Arguments;
-use correction::{Correction, Corrector};
+use correction::Corrector;
 use kvraft_cli::failure::{Exit, Failure};
 use kvraft_config::Home;
 use kvraft_manual::{Book, Page};
@@ -69,9 +69,8 @@ fn parse_with(words: &[OsString], clusters: &dyn Fn() -> Vec<String>) -> Parsed 
         return help.into();
     }
     let parsed = match Corrector::new(with_help(), clusters()).correct(words) {
-        Correction::Accepted(arguments) => Parsed::Run(arguments),
-        Correction::Suggested { error, meant } => Parsed::Mistake { error, meant },
-        Correction::None(error) => Parsed::Message(without_tips(error)),
+        Parsed::Message(error) => Parsed::Message(without_tips(error)),
+        parsed => parsed,
     };
     match manual::asked_name(&line) {
         Some(name) => or_page(parsed, &line, name),

@@ -1,7 +1,8 @@
 //! What held in an experiment, and what it did not test.
 
 use kvraft_cli::failure::Failure;
-use kvraft_cli::output;
+use kvraft_cli::output::{self, Table};
+use kvraft_scenario::Finding;
 use kvraft_trial::exposure::Untested;
 use kvraft_trial::known_bugs::BugMatches;
 use kvraft_trial::properties::PropertyStatus;
@@ -47,4 +48,13 @@ pub fn describe_accepted(known_bugs: &BugMatches) -> String {
     let accepted = known_bugs.bugs().into_iter().filter(|bug| bug.accepted);
     let names: Vec<_> = accepted.map(|bug| bug.name).collect();
     if names.is_empty() { String::new() } else { format!("; accepted: {}", names.join(", ")) }
+}
+
+/// Prints the expectations of a scenario, and whether they held.
+pub fn print_findings(findings: &[Finding]) -> Result<(), Failure> {
+    let mut table = Table::new(&["line", "expectation", "held", "measured"]);
+    for Finding { line, text, held, measured } in findings {
+        table.add_row([line.to_string(), text.clone(), held.to_string(), measured.clone()]);
+    }
+    table.print()
 }

@@ -262,7 +262,7 @@ async fn run_one(
         }
         if !is_json {
             let seed = schedule.seed;
-            render::line(&format!("seed {seed}: nothing breaks, so there is nothing to shrink"))?;
+            output::line(format!("seed {seed}: nothing breaks, so there is nothing to shrink"))?;
             return Ok(0);
         }
     }

@@ -7,6 +7,7 @@ use serde::Serialize;
 
 use super::Sim;
 use super::pool::Totals;
+use crate::experiment::guarantees::print_findings;
 use kvraft_advice::Command;
 use kvraft_cli::Global;
 use kvraft_cli::common::units::short_duration;
@@ -98,10 +99,6 @@ fn violation(report: &Report, replay: String) -> Option<FailedSeed<'_>> {
     })
 }
 
-pub fn line(text: &str) -> Result<(), Failure> {
-    output::line(text)
-}
-
 /// Prints the results of many runs.
 pub fn print_summary(
     global: &Global,
@@ -136,7 +133,10 @@ pub fn print_summary(
     match global.output {
         Format::Json => return output::json(&summary),
         Format::Name => {
-            return summary.violations.iter().try_for_each(|found| line(&found.seed.to_string()));
+            return summary
+                .violations
+                .iter()
+                .try_for_each(|found| output::line(found.seed.to_string()));
         }
         Format::Table => {}
     }
@@ -145,7 +145,7 @@ pub fn print_summary(
         None if command.hosts => {}
         None => print_coverage(totals, !command.consensus.is_default())?,
     }
-    line(&format!(
+    output::line(format!(
         "\n{} seeds in {} ({:.0}/s), {} steps ({:.0} thousand/s), {} simulated, {} writes \
          acknowledged",
         summary.seeds,
@@ -167,8 +167,8 @@ pub fn print_summary(
         output::warn(format!("interrupted: these are the results so far; --from {next} resumes"));
     }
     match summary.violations.len() {
-        0 => line("nothing broke"),
-        count => line(&format!("{count} seeds failed")),
+        0 => output::line("nothing broke"),
+        count => output::line(format!("{count} seeds failed")),
     }
 }
 
@@ -207,7 +207,7 @@ fn warn_of_gaps(totals: &Totals, by_chance: bool) {
 }
 
 fn print_violation(found: &FailedSeed<'_>) -> Result<(), Failure> {
-    line(&format!(
+    output::line(format!(
         "\nseed {} ({}), after {:.3} s: {} is broken\n  {}\n  the rule: {} ({})\n  replay: \
          {} --trace    shrink: {} --shrink",
         found.seed,
@@ -252,13 +252,13 @@ pub fn print_run(global: &Global, replay: String, report: &Report) -> Result<(),
             story: &report.story,
         });
     }
-    report.story.iter().try_for_each(|entry| line(entry))?;
+    report.story.iter().try_for_each(output::line)?;
     if !report.findings.is_empty() {
         print_findings(&report.findings)?;
     }
     match found {
         Some(found) => print_violation(&found),
-        None => line(&format!(
+        None => output::line(format!(
             "seed {}: nothing broke in {} steps of {}; {} writes acknowledged (digest \
              {:016x})",
             report.seed,
@@ -270,31 +270,22 @@ pub fn print_run(global: &Global, replay: String, report: &Report) -> Result<(),
     }
 }
 
-/// Prints the expectations of a scenario after one run.
-fn print_findings(findings: &[Finding]) -> Result<(), Failure> {
-    let mut table = Table::new(&["line", "expectation", "held", "measured"]);
-    for Finding { text, line, held, measured } in findings {
-        table.add_row([line.to_string(), text.clone(), held.to_string(), measured.clone()]);
-    }
-    table.print()
-}
-
 /// Prints the nodes, clients and faults of a run before its trace.
 pub fn print_schedule(schedule: &Schedule) -> Result<(), Failure> {
     if schedule.hosts && schedule.clients.is_empty() {
-        return line("What happens on the hosts:\n");
+        return output::line("What happens on the hosts:\n");
     }
     let clients = schedule.clients.len();
     let nodes = kvraft_cli::output::nodes(schedule.nodes);
-    line(&format!("{nodes}, {clients} clients, and these faults:"))?;
+    output::line(format!("{nodes}, {clients} clients, and these faults:"))?;
     for fault in &schedule.faults {
         let lasts = match fault.what.lasts() {
             true => format!(", for {}", format::duration(fault.lasts)),
             false => String::new(),
         };
-        line(&format!("  {}{lasts}: {}", fault.when, fault.what))?;
+        output::line(format!("  {}{lasts}: {}", fault.when, fault.what))?;
     }
-    line("\nWhat happens (5/3: the entry at index 5, of term 3):\n")
+    output::line("\nWhat happens (5/3: the entry at index 5, of term 3):\n")
 }
 
 /// Number of quiet lines below which a trace is printed from its first line on.
@@ -317,13 +308,15 @@ pub fn print_shrunk(schedule: &Schedule, report: &Report, whole: bool) -> Result
     print_schedule(schedule)?;
     let skipped = if whole { 0 } else { quiet_lines(schedule, &report.line_times) };
     if skipped > 0 {
-        line(&format!("  … {skipped} lines before anything goes wrong: --trace shows them"))?;
+        output::line(format!(
+            "  … {skipped} lines before anything goes wrong: --trace shows them"
+        ))?;
     }
-    report.story.iter().skip(skipped).try_for_each(|entry| line(entry))?;
+    report.story.iter().skip(skipped).try_for_each(output::line)?;
     if let Some((broken, _)) = &report.broken {
         let rule = broken.rule;
-        line(&format!("\n{} is broken: {}", rule.name, broken.how))?;
-        line(&format!("The rule: {} ({}).", rule.says, rule.section))?;
+        output::line(format!("\n{} is broken: {}", rule.name, broken.how))?;
+        output::line(format!("The rule: {} ({}).", rule.says, rule.section))?;
     }
     Ok(())
 }

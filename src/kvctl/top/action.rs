@@ -5,7 +5,8 @@ use std::time::Duration;
 use kvraft_chaos::link::Policy;
 use kvraft_chaos::{FaultSpec, Injection, LinkSelector, Links, NodeSelector};
 use kvraft_cli::Global;
-use kvraft_control::{Action, ControlError, SupervisorClient};
+use kvraft_cli::failure::{Cause, Failure};
+use kvraft_control::{Action, SupervisorClient};
 use kvraft_types::NodeId;
 
 /// Time limit for a transfer of leadership.
@@ -46,41 +47,30 @@ impl std::fmt::Display for ActionKind {
 }
 
 /// Result of an action.
-#[derive(Clone, Debug, PartialEq)]
-pub enum ActionOutcome {
-    Done(String),
-    /// The action was refused, for this reason.
-    Refused(String),
-    /// A safety check refused the action. The second value is the same action without the check.
-    Guarded(String, UserAction),
+pub struct ActionOutcome {
+    pub message: String,
+    /// The same action without the safety check, if that has refused it.
+    pub guarded: Option<UserAction>,
 }
 
 /// Performs the action.
-pub async fn perform(global: &Global, user_action: UserAction) -> ActionOutcome {
-    let supervisor = match global.cluster().supervisor().await {
-        Ok(supervisor) => supervisor,
-        Err(error) => {
-            return ActionOutcome::Refused(format!("{}: {}", user_action.kind, error));
+pub async fn perform(global: &Global, action: UserAction) -> ActionOutcome {
+    let done = async { execute(&global.cluster().supervisor().await?, &action).await };
+    let (message, guarded) = match done.await {
+        Ok(message) => (message, None),
+        Err(failure) if matches!(failure.cause, Cause::Guard) => {
+            let message = format!("{}: {failure}  (y: do it anyway)", action.kind);
+            (message, Some(UserAction { yes: true, ..action }))
         }
+        Err(failure) => (format!("{}: {failure}", action.kind), None),
     };
-    match execute(&supervisor, &user_action).await {
-        Ok(text) => ActionOutcome::Done(text),
-        Err(error) => {
-            let why = format!("{}: {error}", user_action.kind);
-            match error {
-                ControlError::Refused(it) if it.can_override() => {
-                    ActionOutcome::Guarded(why, UserAction { yes: true, ..user_action })
-                }
-                _ => ActionOutcome::Refused(why),
-            }
-        }
-    }
+    ActionOutcome { message, guarded }
 }
 
 async fn execute(
     supervisor: &SupervisorClient,
     user_action: &UserAction,
-) -> Result<String, ControlError> {
+) -> Result<String, Failure> {
     let what = &user_action.kind;
     let spec = match what {
         ActionKind::Act(node, action) => {

@@ -88,7 +88,7 @@ pub fn screen(frame: &mut Frame<'_>, view: &ViewState) {
 }
 
 fn header(frame: &mut Frame<'_>, area: Rect, view: &ViewState, problems: Vec<Line<'static>>) {
-    let (Some(status), Some(report)) = (&view.status, &view.health) else {
+    let Some(status) = &view.status else {
         frame.render_widget(Paragraph::new("waiting for the supervisor …"), area);
         return;
     };
@@ -102,7 +102,7 @@ fn header(frame: &mut Frame<'_>, area: Rect, view: &ViewState, problems: Vec<Lin
             true => format!(" {leader} leads, term {}  ", status.term),
         }),
     ];
-    match (view.unreachable_for(), report.health) {
+    match (view.unreachable_for(), status.health.health) {
         (Some(since), _) => first.push(Span::styled(
             format!("UNKNOWN: no supervisor for {}", seconds(since)),
             style(Color::Red).add_modifier(BOLD),

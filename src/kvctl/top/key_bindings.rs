@@ -14,41 +14,6 @@ use kvraft_types::NodeId;
 pub enum KeyCommand {
     Quit,
     Run(UserAction),
-    Show(ViewChange),
-}
-
-/// Change of the view.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ViewChange {
-    /// Moves the selection by this number of nodes.
-    MoveSelection(isize),
-    Node(NodeId),
-    NextPanel,
-    /// Scrolls the events back by this number.
-    ScrollBack(isize),
-    Help(bool),
-}
-
-impl ViewChange {
-    pub fn apply(self, view: &mut ViewState) {
-        match self {
-            ViewChange::MoveSelection(steps) => view.move_selection(steps),
-            ViewChange::Node(id) if view.node(id).is_some() => view.selected = Some(id),
-            ViewChange::Node(_) => {}
-            ViewChange::NextPanel => {
-                view.panel = match view.panel {
-                    Panel::Both => Panel::Links,
-                    Panel::Links => Panel::Events,
-                    Panel::Events => Panel::Both,
-                }
-            }
-            ViewChange::ScrollBack(steps) => {
-                view.scroll_back =
-                    view.scroll_back.saturating_add_signed(steps).min(view.events.len());
-            }
-            ViewChange::Help(shown) => view.help = shown,
-        }
-    }
 }
 
 /// Delay and loss that the keys `d` and `l` inject.
@@ -56,47 +21,44 @@ const DELAY: Duration = Duration::from_millis(100);
 const LOSS: f64 = 0.3;
 
 /// Number of events by which PageUp scrolls.
-const PAGE: isize = 10;
+const PAGE: usize = 10;
 
-/// Returns the meaning of `input`, if it has one.
-pub fn command_for(view: &ViewState, input: &Event) -> Option<KeyCommand> {
+/// Applies a key that only changes the view, or returns what the key requests.
+pub fn press(view: &mut ViewState, input: &Event) -> Option<KeyCommand> {
     let Event::Key(key) = input else { return None };
     if key.kind == KeyEventKind::Release {
         return None;
     }
-    let interrupts =
-        key.modifiers.contains(KeyModifiers::CONTROL) && key.code == KeyCode::Char('c');
-    if interrupts {
-        return Some(KeyCommand::Quit);
-    }
-    if view.help {
-        return Some(KeyCommand::Show(ViewChange::Help(false)));
-    }
-    let show = |change| Some(KeyCommand::Show(change));
+    let run = |kind| KeyCommand::Run(UserAction { kind, yes: false });
     match key.code {
-        KeyCode::Char('q') => Some(KeyCommand::Quit),
-        KeyCode::Esc if view.scroll_back > 0 => {
-            show(ViewChange::ScrollBack(-(view.scroll_back as isize)))
+        KeyCode::Char('c') if key.modifiers.contains(KeyModifiers::CONTROL) => {
+            return Some(KeyCommand::Quit);
         }
-        KeyCode::Char('?') => show(ViewChange::Help(true)),
-        KeyCode::Up | KeyCode::Left => show(ViewChange::MoveSelection(-1)),
-        KeyCode::Down | KeyCode::Right => show(ViewChange::MoveSelection(1)),
+        _ if view.help => view.help = false,
+        KeyCode::Char('?') => view.help = true,
+        KeyCode::Up | KeyCode::Left => view.move_selection(-1),
+        KeyCode::Down | KeyCode::Right => view.move_selection(1),
         KeyCode::Char(digit @ '1'..='9') => {
-            show(ViewChange::Node(NodeId(u64::from(digit as u8 - b'0'))))
+            let id = NodeId(u64::from(digit as u8 - b'0'));
+            view.selected = view.node(id).map(|node| node.node).or(view.selected);
         }
-        KeyCode::Tab => show(ViewChange::NextPanel),
-        KeyCode::PageUp => show(ViewChange::ScrollBack(PAGE)),
-        KeyCode::PageDown => show(ViewChange::ScrollBack(-PAGE)),
-        KeyCode::Char('y') => view.guarded.clone().map(KeyCommand::Run),
-        KeyCode::Char('h') => {
-            Some(KeyCommand::Run(UserAction { kind: ActionKind::HealAll, yes: false }))
+        KeyCode::Tab => {
+            view.panel = match view.panel {
+                Panel::Both => Panel::Links,
+                Panel::Links => Panel::Events,
+                Panel::Events => Panel::Both,
+            }
         }
-        KeyCode::Char(letter) => {
-            let what = node_action(view, letter)?;
-            Some(KeyCommand::Run(UserAction { kind: what, yes: false }))
-        }
-        _ => None,
+        KeyCode::PageUp => view.scroll_back = (view.scroll_back + PAGE).min(view.events.len()),
+        KeyCode::PageDown => view.scroll_back = view.scroll_back.saturating_sub(PAGE),
+        KeyCode::Esc => view.scroll_back = 0,
+        KeyCode::Char('q') => return Some(KeyCommand::Quit),
+        KeyCode::Char('y') => return view.guarded.clone().map(KeyCommand::Run),
+        KeyCode::Char('h') => return Some(run(ActionKind::HealAll)),
+        KeyCode::Char(letter) => return node_action(view, letter).map(run),
+        _ => {}
     }
+    None
 }
 
 /// Returns the action of a letter on the selected node.

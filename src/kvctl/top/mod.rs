@@ -24,7 +24,7 @@ use tokio::sync::mpsc;
 
 use self::action::UserAction;
 use self::key_bindings::KeyCommand;
-use self::poll::PollResult;
+use self::poll::Update;
 use self::view::ViewState;
 use kvraft_cli::Global;
 use kvraft_cli::common::interrupt::Interrupt;
@@ -107,19 +107,18 @@ async fn watch(
             // Redraw even if there is no response: the times on the screen advance.
             _ = ticker.tick() => {}
             Some(polled) = polled.recv() => match polled {
-                PollResult::Update { status, faults, client_faults, events, moments } => {
+                Ok(Update { status, faults, client_faults, events, moments }) => {
                     view.client_faults = client_faults;
                     let diagnosis = Diagnosis::of(&status);
                     view.trouble = global.cluster().remedy(&diagnosis).map(|it| (diagnosis, it));
-                    view.update(*status, faults, events);
+                    view.update(status, faults, events);
                     view.add_samples(moments);
                 }
-                PollResult::Failed(why) => view.set_poll_error(why),
+                Err(failure) => view.poll_error = Some(failure.message),
             },
-            Some(input) = keyboard.recv() => match key_bindings::command_for(&view, &input) {
+            Some(input) = keyboard.recv() => match key_bindings::press(&mut view, &input) {
                 Some(KeyCommand::Quit) => return Ok(()),
                 Some(KeyCommand::Run(action)) => start_action(global, action, &done, &mut view),
-                Some(KeyCommand::Show(change)) => change.apply(&mut view),
                 None => {}
             },
             Some(outcome) = outcomes.recv() => view.action_finished(outcome),

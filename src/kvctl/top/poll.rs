@@ -10,9 +10,7 @@ use kvraft_chaos::Fault;
 use kvraft_chaos::client::ClientFault;
 use kvraft_cli::Global;
 use kvraft_cli::failure::Failure;
-use kvraft_control::{
-    ClusterStatus, ControlError, Event, SupervisorClient, Throughput, named_clients,
-};
+use kvraft_control::{ClusterStatus, Event, SupervisorClient, Throughput, named_clients};
 use kvraft_supervisor::launch::{self, StartOptions};
 
 /// Interval between requests.
@@ -24,18 +22,14 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Maximum number of events per request.
 const MAX_EVENTS: u32 = 200;
 
-/// Result of a request.
-pub enum PollResult {
-    Update {
-        status: Box<ClusterStatus>,
-        faults: Vec<Fault>,
-        client_faults: Vec<ClientFault>,
-        events: Vec<Event>,
-        /// Throughput since the last response. The first response covers the last two minutes.
-        moments: Vec<Throughput>,
-    },
-    /// Reason why there was no response.
-    Failed(String),
+/// Response of the supervisor.
+pub struct Update {
+    pub status: ClusterStatus,
+    pub faults: Vec<Fault>,
+    pub client_faults: Vec<ClientFault>,
+    pub events: Vec<Event>,
+    /// Throughput since the last response. The first response covers the last two minutes.
+    pub moments: Vec<Throughput>,
 }
 
 /// Newest data received, so that only newer data is requested.
@@ -48,7 +42,10 @@ struct PollCursor {
 }
 
 /// Sends requests until the receiver is dropped.
-pub fn start(global: Global, supervisor: SupervisorClient) -> mpsc::Receiver<PollResult> {
+pub fn start(
+    global: Global,
+    supervisor: SupervisorClient,
+) -> mpsc::Receiver<Result<Update, Failure>> {
     // The screen takes responses faster than they arrive, so at most one is waiting.
     let (sender, receiver) = mpsc::channel(1);
     tokio::task::spawn_local(async move {
@@ -58,14 +55,8 @@ pub fn start(global: Global, supervisor: SupervisorClient) -> mpsc::Receiver<Pol
         ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             ticker.tick().await;
-            let result = match poll_once(&global, &mut supervisor, &cursor).await {
-                Ok(result) => result,
-                Err(why) => {
-                    supervisor = None;
-                    PollResult::Failed(why)
-                }
-            };
-            if let PollResult::Update { events, moments, .. } = &result {
+            let result = poll_once(&global, &mut supervisor, &cursor).await;
+            if let Ok(Update { events, moments, .. }) = &result {
                 cursor.event = events.last().map_or(cursor.event, |event| event.sequence);
                 cursor.sample_millis =
                     moments.last().map_or(cursor.sample_millis, |sample| sample.at_millis);
@@ -81,35 +72,26 @@ pub fn start(global: Global, supervisor: SupervisorClient) -> mpsc::Receiver<Pol
     receiver
 }
 
+/// Leaves the connection in `supervisor` only if it has answered.
 async fn poll_once(
     global: &Global,
     supervisor: &mut Option<SupervisorClient>,
     last: &PollCursor,
-) -> Result<PollResult, String> {
+) -> Result<Update, Failure> {
     let found = match supervisor.take() {
         Some(found) => found,
         // Like any other command, this starts a new supervisor if the old one died.
-        None => reconnect(global).await.map_err(|failure| failure.message)?,
+        None => {
+            let directory = global.cluster().directory()?;
+            launch::connect_or_adopt(&directory, &StartOptions::default()).await?.0
+        }
     };
-    let result = fetch(supervisor.insert(found), last).await;
-    result.map_err(|error| error.to_string())
-}
-
-async fn reconnect(global: &Global) -> Result<SupervisorClient, Failure> {
-    let directory = global.cluster().directory()?;
-    let found = launch::connect_or_adopt(&directory, &StartOptions::default()).await;
-    found.map(|(supervisor, _)| supervisor).map_err(Failure::from)
-}
-
-async fn fetch(
-    supervisor: &SupervisorClient,
-    last: &PollCursor,
-) -> Result<PollResult, ControlError> {
-    let status = Box::new(supervisor.status().await?);
-    let faults = supervisor.faults().await?;
-    let mut client_faults = named_clients::status(supervisor).await?.client_faults;
+    let status = found.status().await?;
+    let faults = found.faults().await?;
+    let mut client_faults = named_clients::status(&found).await?.client_faults;
     client_faults.retain(|fault| fault.ended_millis.is_none());
-    let events = supervisor.events(last.event, MAX_EVENTS, Duration::ZERO).await?;
-    let moments = supervisor.throughput(last.sample_millis).await?;
-    Ok(PollResult::Update { status, faults, client_faults, events, moments })
+    let events = found.events(last.event, MAX_EVENTS, Duration::ZERO).await?;
+    let moments = found.throughput(last.sample_millis).await?;
+    *supervisor = Some(found);
+    Ok(Update { status, faults, client_faults, events, moments })
 }

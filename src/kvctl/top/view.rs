@@ -12,7 +12,6 @@ use kvraft_consensus::Capabilities;
 use kvraft_control::health::known_match;
 use kvraft_control::{ClusterStatus, Event, NodeState, State, Throughput};
 use kvraft_diagnosis::Diagnosis;
-use kvraft_health::HealthReport;
 use kvraft_supervisor::engine;
 use kvraft_text::unix_millis;
 use kvraft_types::NodeId;
@@ -63,7 +62,6 @@ pub struct ViewState {
     pub status: Option<ClusterStatus>,
     /// Name of the store that the nodes run, unless it is kvraft.
     pub foreign_engine: Option<&'static str>,
-    pub health: Option<HealthReport>,
     /// The diagnosis and its remedy, unless the cluster is healthy.
     pub trouble: Option<(Diagnosis, Advice)>,
     pub faults: Vec<Fault>,
@@ -85,7 +83,7 @@ pub struct ViewState {
     /// Time of the supervisor's last response. `silence` is the reason for a missing one, if it is
     /// known.
     last_response: Instant,
-    poll_error: Option<String>,
+    pub poll_error: Option<String>,
 }
 
 impl ViewState {
@@ -94,7 +92,6 @@ impl ViewState {
             ascii,
             status: None,
             foreign_engine: None,
-            health: None,
             trouble: None,
             faults: Vec::new(),
             client_faults: Vec::new(),
@@ -114,7 +111,6 @@ impl ViewState {
 
     /// Updates the view with a response of the supervisor.
     pub fn update(&mut self, status: ClusterStatus, faults: Vec<Fault>, events: Vec<Event>) {
-        self.health = Some(status.health.clone());
         let engine = engine::of_status(&status);
         // The header has no room for the version.
         self.foreign_engine = engine.foreign_label(&status).map(|_| engine.name());
@@ -142,11 +138,6 @@ impl ViewState {
         while self.history.front().is_some_and(|sample| sample.at_millis < begin) {
             self.history.pop_front();
         }
-    }
-
-    /// Records that the supervisor does not respond.
-    pub fn set_poll_error(&mut self, why: String) {
-        self.poll_error = Some(why);
     }
 
     /// Returns the time since the last response if the supervisor does not respond.
@@ -239,13 +230,7 @@ impl ViewState {
     }
 
     pub fn action_finished(&mut self, outcome: ActionOutcome) {
-        match outcome {
-            ActionOutcome::Done(words) => self.message = Some(words),
-            ActionOutcome::Refused(why) => self.message = Some(why),
-            ActionOutcome::Guarded(why, action) => {
-                self.message = Some(format!("{why}  (y: do it anyway)"));
-                self.guarded = Some(action);
-            }
-        }
+        self.message = Some(outcome.message);
+        self.guarded = outcome.guarded.or(self.guarded.take());
     }
 }

@@ -10,183 +10,162 @@
 //! `|` is the usual separator of groups, but it is also the shell's pipe, so `/` and a space mean
 //! the same. Spaces around `,` and `|` are ignored. There is no `>` for a direction, because the
 //! shell uses it, too.
-//!
-//! [`ParseError`] shows the position of an error.
 
 use std::collections::BTreeSet;
-use std::fmt;
+use std::ops::Range;
 
-use super::LinkSelector;
+use super::{LinkSelector, Links};
 use crate::node_selector::NodeSelector;
+use kvraft_text::diagnostic::Diagnostic;
+use kvraft_text::spanned::SpannedText;
 use kvraft_types::NodeId;
 
-/// Error in a text, with its position.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ParseError {
-    pub text: String,
-    /// Number of characters before the error.
-    pub at: usize,
-    pub why: String,
+/// Nodes that a scenario mentions by id, with their positions.
+pub type Mentions = Vec<(NodeId, Range<usize>)>;
+
+/// Parser for the nodes and links in a command or a step, which records the mentioned nodes.
+#[derive(Debug, Default)]
+pub struct SelectorParser {
+    pub mentions: Mentions,
+    /// Named clients, with their positions.
+    pub clients: Vec<(String, Range<usize>)>,
+    /// True if a client has the name `follower`. In a partition, the word then means that client.
+    pub follower_is_client: bool,
 }
 
-impl fmt::Display for ParseError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let ParseError { text, at, why } = self;
-        write!(f, "{why}\n  {text}\n  {:at$}^", "")
+/// Selector with the word that names it.
+type Named<'t> = (NodeSelector, SpannedText<'t>);
+
+impl SelectorParser {
+    /// Parses groups such as `1,2|3,4,5`. They may end with `| the rest`. No node may be repeated.
+    pub fn groups(&mut self, all: SpannedText<'_>) -> Result<Vec<Vec<NodeSelector>>, Diagnostic> {
+        let without = all.text.strip_suffix("the rest").map(str::trim_end);
+        let text = without.and_then(|text| text.strip_suffix(['|', '/'])).unwrap_or(all.text);
+        let groups = any_groups(SpannedText { text, ..all })?;
+        let mut seen = BTreeSet::new();
+        if let Some((who, word)) = groups.iter().flatten().find(|(who, _)| !seen.insert(*who)) {
+            return Err(word.error(format!("{who} is listed twice")));
+        }
+        self.record(&groups.concat());
+        Ok(groups.iter().map(|group| group.iter().map(|(who, _)| *who).collect()).collect())
     }
-}
 
-impl std::error::Error for ParseError {}
+    /// Parses nodes with any separators.
+    pub fn nodes(&mut self, all: SpannedText<'_>) -> Result<Vec<NodeSelector>, Diagnostic> {
+        Ok(self.groups(all)?.concat())
+    }
 
-/// Selected nodes, with their position in the text.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SpannedSelector {
-    pub who: NodeSelector,
-    /// Number of characters before them.
-    pub at: usize,
-}
+    /// Parses a single node or role.
+    pub fn selector(&mut self, word: SpannedText<'_>) -> Result<NodeSelector, Diagnostic> {
+        match self.nodes(word)?.as_slice() {
+            [who] => Ok(*who),
+            _ => Err(word.error("expected a single node")),
+        }
+    }
 
-impl SpannedSelector {
-    /// Refuses a node that is not one of `members`.
-    pub fn check(&self, text: &str, members: &BTreeSet<NodeId>) -> Result<(), ParseError> {
-        match self.who {
-            NodeSelector::Node(id) if !members.contains(&id) => {
-                let known: Vec<_> = members.iter().map(NodeId::to_string).collect();
-                let why = format!("there is no node {id}; there are {}", known.join(", "));
-                Err(ParseError { text: text.to_owned(), at: self.at, why })
+    /// Parses links such as `1:2,2-3`.
+    pub fn links(&mut self, all: SpannedText<'_>) -> Result<Links, Diagnostic> {
+        let mut tokens = Tokens { rest: all, follows_word: false };
+        let mut links = Vec::new();
+        let mut ends = Vec::new();
+        loop {
+            let (from, from_word) = tokens.selector()?;
+            let (arrow, place) = tokens.take();
+            let Token::Arrow { both } = arrow else {
+                return Err(place.error("`:` (one way) or `-` (both ways) is missing here"));
+            };
+            let (to, to_word) = tokens.selector()?;
+            if from == to && matches!(to, NodeSelector::Node(_) | NodeSelector::Follower) {
+                return Err(to_word.error(format!("node {to} has no link to itself")));
             }
-            _ => Ok(()),
+            links.push(LinkSelector { from, to, both });
+            ends.extend([(from, from_word), (to, to_word)]);
+            match tokens.take() {
+                (Token::End, _) => break,
+                (Token::Comma | Token::Bar, _) => {}
+                (_, place) => return Err(place.error("`,` is missing here")),
+            }
+        }
+        self.record(&ends);
+        Ok(Links::These(links))
+    }
+
+    fn record(&mut self, named: &[Named<'_>]) {
+        for (who, word) in named {
+            if let NodeSelector::Node(id) = who {
+                self.mentions.push((*id, word.span()));
+            }
         }
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum Token {
-    Word(String),
-    /// Separator of groups.
-    Bar,
-    Comma,
-    /// Separator of a link's ends. True for both directions.
-    Arrow(bool),
-    End,
+/// Parses nodes with any separators, in the order of the text. A node may be repeated.
+pub fn nodes(text: &str) -> Result<Vec<NodeSelector>, String> {
+    let groups = any_groups(SpannedText { text, at: 0 }).map_err(|error| error.what)?;
+    Ok(groups.into_iter().flatten().map(|(who, _)| who).collect())
 }
 
-/// Returns the tokens of a text with their positions. A space between two words is a bar.
-fn tokens(text: &str) -> Vec<(usize, Token)> {
-    let mut tokens: Vec<(usize, Token)> = Vec::new();
-    let mut space = None;
-    for (at, character) in text.chars().enumerate() {
-        let token = match character {
-            _ if character.is_whitespace() => {
-                space = space.or(Some(at));
-                continue;
-            }
-            '|' | '/' => Token::Bar,
-            ',' => Token::Comma,
-            ':' => Token::Arrow(false),
-            '-' => Token::Arrow(true),
-            other => Token::Word(other.to_string()),
-        };
-        match (tokens.last_mut(), token) {
-            (Some((_, Token::Word(word))), Token::Word(more)) if space.is_none() => {
-                word.push_str(&more);
-            }
-            (last, token) => {
-                let apart = matches!((&last, &token), (Some((_, Token::Word(_))), Token::Word(_)));
-                tokens.extend(space.filter(|_| apart).map(|position| (position, Token::Bar)));
-                tokens.push((at, token));
-            }
-        }
-        space = None;
-    }
-    tokens.push((text.chars().count(), Token::End));
-    tokens
-}
-
-struct Parser<'t> {
-    text: &'t str,
-    tokens: std::iter::Peekable<std::vec::IntoIter<(usize, Token)>>,
-}
-
-impl<'t> Parser<'t> {
-    fn new(text: &'t str) -> Parser<'t> {
-        Parser { text, tokens: tokens(text).into_iter().peekable() }
-    }
-
-    fn next(&mut self) -> (usize, Token) {
-        self.tokens.next().unwrap_or((self.text.chars().count(), Token::End))
-    }
-
-    fn fail<T>(&self, at: usize, why: impl Into<String>) -> Result<T, ParseError> {
-        Err(ParseError { text: self.text.to_owned(), at, why: why.into() })
-    }
-
-    fn selector(&mut self) -> Result<SpannedSelector, ParseError> {
-        match self.next() {
-            (at, Token::Word(word)) => match word.parse() {
-                Ok(who) => Ok(SpannedSelector { who, at }),
-                Err(why) => self.fail(at, why),
-            },
-            (at, _) => self.fail(at, "expected a node's number or a role"),
+fn any_groups(all: SpannedText<'_>) -> Result<Vec<Vec<Named<'_>>>, Diagnostic> {
+    let mut tokens = Tokens { rest: all, follows_word: false };
+    let mut groups = Vec::new();
+    let mut group = Vec::new();
+    loop {
+        group.push(tokens.selector()?);
+        match tokens.take() {
+            (Token::End, _) => break,
+            (Token::Bar, _) => groups.push(std::mem::take(&mut group)),
+            (Token::Comma, _) => {}
+            (_, place) => return Err(place.error("this is a link; groups are written 1,2|3,4,5")),
         }
     }
-}
-
-/// Parses nodes with any separators, in the order of the text.
-pub fn nodes(text: &str) -> Result<Vec<SpannedSelector>, ParseError> {
-    Ok(any_groups(&mut Parser::new(text))?.concat())
-}
-
-/// Parses groups of nodes. No node may be in two of them.
-pub fn groups(text: &str) -> Result<Vec<Vec<SpannedSelector>>, ParseError> {
-    let mut parser = Parser::new(text);
-    let groups = any_groups(&mut parser)?;
-    let mut seen = BTreeSet::new();
-    for named in groups.iter().flatten() {
-        if !seen.insert(named.who) {
-            return parser.fail(named.at, format!("{} is listed twice", named.who));
-        }
-    }
+    groups.push(group);
     Ok(groups)
 }
 
-fn any_groups(parser: &mut Parser<'_>) -> Result<Vec<Vec<SpannedSelector>>, ParseError> {
-    let mut groups = vec![vec![parser.selector()?]];
-    loop {
-        match parser.next() {
-            (_, Token::End) => return Ok(groups),
-            (_, Token::Bar) => groups.push(vec![parser.selector()?]),
-            (_, Token::Comma) => {
-                let named = parser.selector()?;
-                groups.last_mut().into_iter().for_each(|group| group.push(named));
-            }
-            (at, Token::Arrow(_)) => {
-                return parser.fail(at, "this is a link; groups are written 1,2|3,4,5");
-            }
-            (at, Token::Word(_)) => return parser.fail(at, "`,` or `|` is missing here"),
-        }
-    }
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Token {
+    Word,
+    /// Separator of groups.
+    Bar,
+    Comma,
+    /// Separator of a link's ends.
+    Arrow {
+        both: bool,
+    },
+    End,
 }
 
-/// Parses links, each with the positions of its two ends.
-pub fn links(text: &str) -> Result<Vec<(LinkSelector, [SpannedSelector; 2])>, ParseError> {
-    let mut parser = Parser::new(text);
-    let mut links = Vec::new();
-    loop {
-        let from = parser.selector()?;
-        let both = match parser.next() {
-            (_, Token::Arrow(both)) => both,
-            (at, _) => return parser.fail(at, "`:` (one way) or `-` (both ways) is missing here"),
+/// Tokens of a text. A space between two words is a bar.
+struct Tokens<'t> {
+    rest: SpannedText<'t>,
+    follows_word: bool,
+}
+
+impl<'t> Tokens<'t> {
+    /// Removes the next token, and returns it with its position. Only a word has a text.
+    fn take(&mut self) -> (Token, SpannedText<'t>) {
+        let text = self.rest.text.trim_start();
+        let at = self.rest.span().end - text.len();
+        let follows_word = std::mem::take(&mut self.follows_word);
+        let ends_word = |c: char| c.is_whitespace() || "|/,:-".contains(c);
+        let (token, length) = match text.chars().next() {
+            None => (Token::End, 0),
+            Some('|' | '/') => (Token::Bar, 1),
+            Some(',') => (Token::Comma, 1),
+            Some(':') => (Token::Arrow { both: false }, 1),
+            Some('-') => (Token::Arrow { both: true }, 1),
+            Some(_) if follows_word => return (Token::Bar, SpannedText { text: "", ..self.rest }),
+            Some(_) => (Token::Word, text.find(ends_word).unwrap_or(text.len())),
         };
-        let to = parser.selector()?;
-        if from.who == to.who && matches!(to.who, NodeSelector::Node(_) | NodeSelector::Follower) {
-            return parser.fail(to.at, format!("node {} has no link to itself", to.who));
-        }
-        links.push((LinkSelector { from: from.who, to: to.who, both }, [from, to]));
-        match parser.next() {
-            (_, Token::End) => return Ok(links),
-            (_, Token::Comma | Token::Bar) => {}
-            (at, _) => return parser.fail(at, "`,` is missing here"),
+        self.rest = SpannedText { text: &text[length..], at: at + length };
+        self.follows_word = token == Token::Word;
+        (token, SpannedText { text: if self.follows_word { &text[..length] } else { "" }, at })
+    }
+
+    fn selector(&mut self) -> Result<Named<'t>, Diagnostic> {
+        match self.take() {
+            (Token::Word, word) => Ok((word.parse(str::parse)?, word)),
+            (_, place) => Err(place.error("expected a node's number or a role")),
         }
     }
 }
@@ -195,14 +174,13 @@ pub fn links(text: &str) -> Result<Vec<(LinkSelector, [SpannedSelector; 2])>, Pa
 mod tests {
     use super::*;
 
-    fn plain(text: &str) -> Vec<Vec<String>> {
-        let word = |named: &SpannedSelector| named.who.to_string();
-        let groups = groups(text).unwrap_or_else(|error| panic!("{error}"));
-        groups.iter().map(|group| group.iter().map(word).collect()).collect()
+    fn groups(text: &str) -> Result<Vec<Vec<NodeSelector>>, Diagnostic> {
+        SelectorParser::default().groups(SpannedText { text, at: 0 })
     }
 
-    fn mistake(text: &str) -> String {
-        groups(text).unwrap_err().to_string()
+    fn plain(text: &str) -> Vec<Vec<String>> {
+        let groups = groups(text).unwrap();
+        groups.iter().map(|group| group.iter().map(ToString::to_string).collect()).collect()
     }
 
     #[test]
@@ -212,49 +190,48 @@ mod tests {
         }
         assert_eq!(plain("leader|followers"), [["leader"], ["followers"]]);
         assert_eq!(plain("12"), [["12"]]);
+        assert_eq!(plain("1 | the rest"), [["1"]]);
     }
 
     #[test]
     fn errors_show_their_position() {
-        assert_eq!(mistake("1,2|2,3"), "2 is listed twice\n  1,2|2,3\n      ^");
-        assert_eq!(mistake("1,,2"), "expected a node's number or a role\n  1,,2\n    ^");
-        assert!(mistake("1,2|").ends_with("  1,2|\n      ^"));
-        assert!(mistake("").ends_with("\n  \n  ^"));
-        assert!(mistake("1,0").starts_with("nodes are numbered from 1"));
-        assert!(
-            mistake("1|chief").starts_with("`chief` is not a node: write its number, or leader")
-        );
-        assert!(mistake("1-2").starts_with("this is a link"));
-        assert!(
-            mistake("99999999999999999999").starts_with("`99999999999999999999` is not a node")
-        );
+        for (text, at, why) in [
+            ("1,2|2,3", 4..5, "2 is listed twice"),
+            ("1,,2", 2..2, "expected a node's number or a role"),
+            ("1,2|", 4..4, "expected a node's number or a role"),
+            ("", 0..0, "expected a node's number or a role"),
+            ("1,0", 2..3, "nodes are numbered from 1"),
+            ("1|chief", 2..7, "`chief` is not a node: write its number, or leader"),
+            ("1-2", 1..1, "this is a link"),
+            ("99999999999999999999", 0..20, "`99999999999999999999` is not a node"),
+        ] {
+            let error = groups(text).unwrap_err();
+            assert!(error.at == at && error.what.starts_with(why), "{text}: {error:?}");
+        }
     }
 
     #[test]
     fn links_are_one_way_or_two_way() {
-        let links = links("1:2, 2-3,leader:followers").unwrap();
-        let plain: Vec<_> = links.iter().map(|(link, _)| link.to_string()).collect();
+        let links = |text| SelectorParser::default().links(SpannedText { text, at: 0 });
+        let Ok(Links::These(parsed)) = links("1:2, 2-3,leader:followers") else { panic!() };
+        let plain: Vec<_> = parsed.iter().map(ToString::to_string).collect();
         assert_eq!(plain, ["1:2", "2-3", "leader:followers"]);
-        let mistake = |text| super::links(text).unwrap_err().to_string();
+        let mistake = |text| links(text).unwrap_err().what;
         assert!(mistake("1").starts_with("`:` (one way) or `-` (both ways) is missing"));
-        assert!(mistake("1:2:3").starts_with("`,` is missing here"));
-        assert!(mistake("3-3").starts_with("node 3 has no link to itself"));
+        assert_eq!(links("1  2").unwrap_err().at, 1..1);
+        assert_eq!(mistake("1:2:3"), "`,` is missing here");
+        assert_eq!(mistake("3-3"), "node 3 has no link to itself");
         assert_eq!(
-            mistake("1>2").lines().next(),
-            Some(
-                "`1>2` is not a node: write its number, or leader, follower, followers, majority, \
-                 minority, all"
-            )
+            mistake("1>2"),
+            "`1>2` is not a node: write its number, or leader, follower, followers, majority, \
+             minority, all"
         );
     }
 
     #[test]
-    fn unknown_nodes_are_reported_with_their_position() {
-        let members = [1, 2, 3].map(NodeId).into();
-        let text = "1,2|7";
-        let groups = groups(text).unwrap();
-        let why = groups[1][0].check(text, &members).unwrap_err().to_string();
-        assert_eq!(why, "there is no node 7; there are 1, 2, 3\n  1,2|7\n      ^");
-        assert_eq!(groups[0][0].check(text, &members), Ok(()));
+    fn nodes_are_recorded_with_their_position() {
+        let mut parser = SelectorParser::default();
+        parser.groups(SpannedText { text: "1,leader| 17", at: 10 }).unwrap();
+        assert_eq!(parser.mentions, [(NodeId(1), 10..11), (NodeId(17), 20..22)]);
     }
 }

@@ -77,8 +77,9 @@ mod tests {
     use super::*;
     use crate::catalog::SlowCpu;
     use crate::link::Policy;
-    use crate::{FaultId, Injection, NodeFault, groups};
+    use crate::{FaultId, Injection, NodeFault, SelectorParser};
     use NodeSelector::{All, Leader};
+    use kvraft_text::spanned::SpannedText;
 
     /// Returns a cluster that node 1 leads. Nodes above 5 have no vote yet.
     fn view(nodes: &[u64]) -> ClusterView {
@@ -95,9 +96,7 @@ mod tests {
     }
 
     fn partition(text: &str) -> Fault {
-        let selectors =
-            |group: Vec<crate::SpannedSelector>| group.iter().map(|it| it.who).collect();
-        let groups = groups(text).unwrap().into_iter().map(selectors).collect();
+        let groups = SelectorParser::default().groups(SpannedText { text, at: 0 }).unwrap();
         start(FaultSpec::Partition { groups })
     }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use serde::Serialize;
+use serde_json::json;
 
 use crate::Global;
 use crate::common::supervisor_call::with_progress;
@@ -10,7 +10,6 @@ use crate::common::units::parse_positive_duration;
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format};
 use kvraft_config::{HostPort, PEER_PORT};
-use kvraft_types::NodeId;
 
 /// Remove every member of a cluster on other machines that is not on one of these hosts
 ///
@@ -30,12 +29,6 @@ pub struct Retain {
     /// Time limit for each removal
     #[arg(long, default_value = "60s", value_name = "TIME", value_parser = parse_positive_duration)]
     pub timeout: Duration,
-}
-
-/// JSON output of the command.
-#[derive(Serialize)]
-struct RetainOutput {
-    removed: Vec<NodeId>,
 }
 
 pub async fn run(global: &Global, command: Retain) -> CommandResult {
@@ -59,7 +52,7 @@ pub async fn run(global: &Global, command: Retain) -> CommandResult {
         }
     }
     match global.output {
-        Format::Json => output::json(&RetainOutput { removed: leaving.into_keys().collect() })?,
+        Format::Json => output::json(&json!({ "removed": Vec::from_iter(leaving.keys()) }))?,
         Format::Table if leaving.is_empty() => output::line("there are no other members")?,
         Format::Table | Format::Name => {}
     }

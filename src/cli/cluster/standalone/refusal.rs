@@ -11,7 +11,7 @@ use super::service::{Services, manual, with_hints};
 use super::shell::MissingShell;
 use crate::Global;
 use crate::cluster::logs::Logs;
-use crate::cluster::node::Node;
+use crate::cluster::node::{Node, Targets};
 use crate::common::follower;
 use crate::failure::Failure;
 use kvraft_chaos::{NodeSelector, select_nodes};
@@ -82,15 +82,8 @@ pub fn of_addition(global: &Global, failure: Failure) -> Failure {
 
 /// Refuses `kvctl node`.
 pub async fn of_node_command(global: &Global, hosts: &Hosts, command: &Node) -> Failure {
-    let action = match command {
-        Node::Start(_) => Action::Start,
-        Node::Stop(_) => Action::Stop,
-        Node::Kill(_) => Action::Kill,
-        Node::Pause(_) => Action::Pause,
-        Node::Resume(_) => Action::Resume,
-        Node::Restart(_) => Action::Restart,
-    };
-    let selected = match selected_hosts(global, hosts, command, action).await {
+    let (action, targets, _) = command.parts();
+    let selected = match selected_hosts(global, hosts, targets, action).await {
         Ok(selected) => selected,
         Err(failure) => return failure,
     };
@@ -109,18 +102,12 @@ pub async fn of_node_command(global: &Global, hosts: &Hosts, command: &Node) -> 
 async fn selected_hosts<'a>(
     global: &Global,
     hosts: &'a Hosts,
-    command: &Node,
+    targets: &Targets,
     action: Action,
 ) -> Result<Vec<&'a Host>, Failure> {
     if !hosts.knows_members() {
         return Ok(hosts.all().iter().collect());
     }
-    let (Node::Start(targets)
-    | Node::Stop(targets)
-    | Node::Kill(targets)
-    | Node::Pause(targets)
-    | Node::Resume(targets)
-    | Node::Restart(targets)) = command;
     let supervisor = global.cluster().supervisor().await?;
     let status = supervisor.status().await?;
     // From here, a node that is stopped or paused only looks silent.

@@ -2,7 +2,7 @@
 
 use super::{LeaseOutput, lease_not_found};
 use crate::Global;
-use crate::common::etcd_connection::{self, EtcdConnectOptions};
+use crate::common::etcd_connection::EtcdConnectOptions;
 use crate::common::interrupt::Interrupt;
 use crate::failure::{CommandResult, Failure};
 use crate::keys::key_encoding::{format_lease, parse_lease};
@@ -34,7 +34,7 @@ pub struct KeepAlive {
 
 pub async fn run(global: &Global, command: KeepAlive) -> CommandResult {
     let mut interrupt = Interrupt::new()?;
-    let etcd = etcd_connection::client(global, &command.reach)?;
+    let etcd = global.cluster().api_client(command.reach.timeout)?;
     let asked_at = tokio::time::Instant::now();
     let ttl =
         etcd.lease_keep_alive_once(command.id).await?.ok_or_else(|| lease_not_found(command.id))?;

@@ -5,9 +5,10 @@ mod keep_alive;
 use std::time::Duration;
 
 use serde::Serialize;
+use serde_json::json;
 
 use crate::Global;
-use crate::common::etcd_connection::{self, EtcdConnectOptions, parse_ttl};
+use crate::common::etcd_connection::{EtcdConnectOptions, parse_ttl};
 use crate::common::job::{Job, Needs};
 use crate::failure::{CommandResult, Failure};
 use crate::keys::key_encoding::{Encoding, JsonKey, format_lease, parse_lease};
@@ -112,22 +113,12 @@ struct LeaseOutput {
 }
 
 #[derive(Serialize)]
-struct RevokeOutput {
-    id: String,
-}
-
-#[derive(Serialize)]
 struct TtlOutput<'a> {
     id: String,
     ttl_seconds: u64,
     granted_seconds: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     keys: Option<Vec<JsonKey<'a>>>,
-}
-
-#[derive(Serialize)]
-struct ListOutput {
-    leases: Vec<String>,
 }
 
 pub fn job(command: Lease) -> Job {
@@ -150,31 +141,22 @@ fn lease_not_found(id: LeaseId) -> Failure {
 }
 
 async fn grant(global: &Global, command: Grant) -> CommandResult {
-    let etcd = etcd_connection::client(global, &command.reach)?;
+    let etcd = global.cluster().api_client(command.reach.timeout)?;
     let lease = etcd.lease_grant(command.ttl, command.id.unwrap_or_default()).await?;
     let (id, ttl_seconds) = (format_lease(lease.id), lease.ttl.as_secs());
-    match global.output {
-        Format::Json => output::json(&LeaseOutput { id, ttl_seconds })?,
-        Format::Name => output::verbatim(id)?,
-        Format::Table => output::line(format!("lease {id} granted for {ttl_seconds} s"))?,
-    }
-    Ok(0)
+    let text = format!("lease {id} granted for {ttl_seconds} s");
+    global.report(&LeaseOutput { id: id.clone(), ttl_seconds }, id, text)
 }
 
 async fn revoke(global: &Global, command: Revoke) -> CommandResult {
-    let etcd = etcd_connection::client(global, &command.reach)?;
+    let etcd = global.cluster().api_client(command.reach.timeout)?;
     etcd.lease_revoke(command.id).await?;
     let id = format_lease(command.id);
-    match global.output {
-        Format::Json => output::json(&RevokeOutput { id })?,
-        Format::Name => output::verbatim(id)?,
-        Format::Table => output::line(format!("lease {id} revoked"))?,
-    }
-    Ok(0)
+    global.report(&json!({ "id": id }), &id, format!("lease {id} revoked"))
 }
 
 async fn ttl(global: &Global, command: Ttl) -> CommandResult {
-    let etcd = etcd_connection::client(global, &command.reach)?;
+    let etcd = global.cluster().api_client(command.reach.timeout)?;
     let left = etcd
         .lease_ttl(command.id, command.keys)
         .await?
@@ -198,11 +180,11 @@ async fn ttl(global: &Global, command: Ttl) -> CommandResult {
 }
 
 async fn list(global: &Global, command: List) -> CommandResult {
-    let etcd = etcd_connection::client(global, &command.reach)?;
+    let etcd = global.cluster().api_client(command.reach.timeout)?;
     let leases = etcd.current_leases().await?;
     let leases: Vec<String> = leases.into_iter().map(format_lease).collect();
     match global.output {
-        Format::Json => output::json(&ListOutput { leases })?,
+        Format::Json => output::json(&json!({ "leases": leases }))?,
         Format::Name | Format::Table => leases.iter().try_for_each(output::verbatim)?,
     }
     Ok(0)

@@ -90,13 +90,7 @@ pub fn comparison(line: &str, encoding: Encoding) -> Result<Option<Compare>, Str
     let rest = rest.ok_or(FORM)?.trim_start();
     let (relation, rest) = rest.split_once(char::is_whitespace).ok_or(FORM)?;
     let Some((value, _)) = go_string(rest.trim_start())? else { return Ok(None) };
-    let result = match relation {
-        "=" | "==" => CompareResult::Equal,
-        "!=" => CompareResult::NotEqual,
-        "<" => CompareResult::Less,
-        ">" => CompareResult::Greater,
-        other => return Err(format!("`{other}` is not an operator: use =, !=, < or >")),
-    };
+    let result = operator(relation)?;
     let start = encoding.parse_key(OsStr::from_bytes(&key)).map_err(message)?;
     let text = String::from_utf8_lossy(&value);
     let number = || text.parse::<i64>().map_err(|_| format!("`{text}` is not a number"));
@@ -122,6 +116,16 @@ pub fn comparison(line: &str, encoding: Encoding) -> Result<Option<Compare>, Str
         }
     };
     Ok(Some(Compare { end: after(&start), start, result, target }))
+}
+
+pub fn operator(word: &str) -> Result<CompareResult, String> {
+    match word {
+        "=" | "==" => Ok(CompareResult::Equal),
+        "!=" => Ok(CompareResult::NotEqual),
+        "<" => Ok(CompareResult::Less),
+        ">" => Ok(CompareResult::Greater),
+        other => Err(format!("`{other}` is not an operator: use =, !=, < or >")),
+    }
 }
 
 /// Parses a lease ID. Zero means no lease.

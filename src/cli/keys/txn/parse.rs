@@ -16,9 +16,7 @@ use crate::failure::Failure;
 use crate::keys::key_encoding::{Encoding, parse_lease};
 use crate::keys::key_range::{KeyRangeArgs, RangeOptions};
 use crate::keys::put::PutOptions;
-use kvraft_kv::{
-    Compare, CompareResult, CompareTarget, DeleteRangeRequest, RequestOp, Transaction, after,
-};
+use kvraft_kv::{Compare, CompareTarget, DeleteRangeRequest, RequestOp, Transaction, after};
 use kvraft_text as text;
 use kvraft_types::{LeaseId, Revision};
 
@@ -185,13 +183,7 @@ fn comparison(words: &[String], encoding: Encoding) -> Result<Compare, String> {
     let [left, relation, right] = words else { return Err(FORM.to_owned()) };
     let (target, key) = left.split_once('(').ok_or(FORM)?;
     let key = key.strip_suffix(')').ok_or(FORM)?;
-    let result = match relation.as_str() {
-        "=" | "==" => CompareResult::Equal,
-        "!=" => CompareResult::NotEqual,
-        "<" => CompareResult::Less,
-        ">" => CompareResult::Greater,
-        other => return Err(format!("`{other}` is not an operator: use =, !=, < or >")),
-    };
+    let result = etcdctl::operator(relation)?;
     let number = || right.parse::<u64>().map_err(|_| format!("`{right}` is not a number"));
     let target = match target {
         "value" | "val" => CompareTarget::Value(Bytes::copy_from_slice(right.as_bytes())),
@@ -269,7 +261,7 @@ fn operation(text: &str, words: &[String], encoding: Encoding) -> Result<ParsedO
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kvraft_kv::{PutRequest, RangeRequest, SortOrder};
+    use kvraft_kv::{CompareResult, PutRequest, RangeRequest, SortOrder};
 
     fn read(text: &str) -> Result<Transaction, String> {
         let parts = parse(text.as_bytes(), Encoding::default());

@@ -6,7 +6,7 @@ use super::parse::TransactionParts;
 use crate::Global;
 use crate::common::listing::line;
 use crate::failure::Failure;
-use crate::keys::key_encoding::{Encoding, JsonItem};
+use crate::keys::key_encoding::{Encoding, JsonItem, printable};
 use crate::output::{self, Format};
 use kvraft_kv::{KeyValue, RequestOp, ResponseOp, TransactionResult};
 use kvraft_types::Revision;
@@ -53,16 +53,11 @@ pub fn print(
                 false => "the comparisons do not hold; applied the failure branch",
             };
             output::line(format!("{what} at revision {revision}:"))?;
-            both().try_for_each(|(request, it)| {
-                print_operation(encoding, &request.text, &request.operation, it)
+            both().try_for_each(|(request, result)| {
+                print_operation(encoding, &request.text, response(&request.operation, result)?)
             })
         }
     }
-}
-
-/// Creates the failure for a nested transaction, which the input format cannot request.
-fn nested_transaction_failure() -> Failure {
-    Failure::failed("the response contains an unexpected nested transaction")
 }
 
 fn response<'a>(
@@ -81,7 +76,9 @@ fn response<'a>(
         ResponseOp::DeleteRange { deleted, prev } => {
             OperationOutput::Del { deleted: *deleted, prev: prev.iter().map(item).collect() }
         }
-        ResponseOp::Transaction(_) => return Err(nested_transaction_failure()),
+        ResponseOp::Transaction(_) => {
+            return Err(Failure::failed("the response contains an unexpected nested transaction"));
+        }
     })
 }
 
@@ -89,29 +86,19 @@ fn response<'a>(
 fn print_operation(
     encoding: Encoding,
     text: &str,
-    request: &RequestOp,
-    response: &ResponseOp,
+    output: OperationOutput<'_>,
 ) -> Result<(), Failure> {
     let counted =
         |count: u64| if count == 1 { "1 key".to_owned() } else { format!("{count} keys") };
-    let (result, items): (String, &[KeyValue]) = match response {
-        ResponseOp::Range { items, count, .. } => (counted(*count), items),
-        ResponseOp::Put { prev } => ("ok".to_owned(), prev.as_slice()),
-        ResponseOp::DeleteRange { deleted, prev } => {
-            (format!("{} deleted", counted(*deleted)), prev)
+    let (result, label, items) = match output {
+        OperationOutput::Get { items, count, .. } => (counted(count), "", items),
+        OperationOutput::Put { prev } => ("ok".to_owned(), "before: ", Vec::from_iter(prev)),
+        OperationOutput::Del { deleted, prev } => {
+            (format!("{} deleted", counted(deleted)), "before: ", prev)
         }
-        ResponseOp::Transaction(_) => return Err(nested_transaction_failure()),
     };
-    let before = match response {
-        ResponseOp::Put { .. } | ResponseOp::DeleteRange { .. } => "before: ",
-        _ => "",
-    };
-    let keys_only = matches!(request, RequestOp::Range(range) if range.keys_only);
-    output::verbatim(format!(
-        "{}: {result}",
-        crate::keys::key_encoding::printable(text.as_bytes())
-    ))?;
-    items.iter().try_for_each(|item| {
-        output::verbatim(format!("  {before}{}", line(encoding, item, !keys_only)))
+    output::verbatim(format!("{}: {result}", printable(text.as_bytes())))?;
+    items.into_iter().try_for_each(|JsonItem { item, key_only }| {
+        output::verbatim(format!("  {label}{}", line(encoding, item, !key_only)))
     })
 }

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use crate::Global;
 use crate::common::confirmation::Confirmation;
-use crate::common::etcd_connection::{self, EtcdConnectOptions};
+use crate::common::etcd_connection::EtcdConnectOptions;
 use crate::common::job::{Job, Needs};
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format};
@@ -84,7 +84,7 @@ async fn run(global: &Global, command: Auth) -> CommandResult {
         Auth::Enable(switch) | Auth::Disable(switch) => &switch.reach,
         Auth::Status(reach) | Auth::Token(reach) => reach,
     };
-    let etcd = etcd_connection::client(global, reach)?;
+    let etcd = global.cluster().api_client(reach.timeout)?;
     let (enabled, revision) = match command {
         Auth::Enable(Switch { confirmation, .. }) => {
             confirmation.ask(global, "Clients without a user will be refused.").await?;
@@ -110,11 +110,11 @@ async fn run(global: &Global, command: Auth) -> CommandResult {
             let login = global.login.get()?;
             let login = login.ok_or_else(|| Failure::usage("name the user with --user"))?;
             let token = etcd.authenticate(&login).await?;
-            return report(global, &serde_json::json!({ "token": token }), &token, &token);
+            return global.report(&serde_json::json!({ "token": token }), &token, &token);
         }
     };
     let state = if enabled { "enabled" } else { "disabled" };
-    report(global, &StatusOutput { enabled, revision }, state, format!("authentication is {state}"))
+    global.report(&StatusOutput { enabled, revision }, state, format!("authentication is {state}"))
 }
 
 /// Enables authentication. Like etcdctl, first gives root its role if necessary.
@@ -146,21 +146,6 @@ fn parse_name(text: &str) -> Result<String, String> {
         true => Err("a name must not be empty".to_owned()),
         false => validate_name(text).map(|()| text.to_owned()).map_err(|error| error.to_string()),
     }
-}
-
-/// Prints the result of a command in the chosen format.
-fn report(
-    global: &Global,
-    json: &impl Serialize,
-    name: &str,
-    text: impl AsRef<str>,
-) -> CommandResult {
-    match global.output {
-        Format::Json => output::json(json)?,
-        Format::Name => output::verbatim(name)?,
-        Format::Table => output::line(text)?,
-    }
-    Ok(0)
 }
 
 /// Prints names, which JSON has in the field `field`.

@@ -4,9 +4,9 @@ use serde::ser::SerializeMap;
 use serde::{Serialize, Serializer};
 use serde_json::json;
 
-use super::{parse_name, report, report_names};
+use super::{parse_name, report_names};
 use crate::Global;
-use crate::common::etcd_connection::{self, EtcdConnectOptions};
+use crate::common::etcd_connection::EtcdConnectOptions;
 use crate::common::job::{Job, Needs};
 use crate::failure::CommandResult;
 use crate::keys::key_encoding::{Encoding, serialize_bytes_entry};
@@ -117,7 +117,7 @@ pub fn job(command: Role) -> Job {
 async fn run(global: &Global, command: Role) -> CommandResult {
     let RoleName { role, reach } = match &command {
         Role::List(reach) => {
-            let etcd = etcd_connection::client(global, reach)?;
+            let etcd = global.cluster().api_client(reach.timeout)?;
             return report_names(global, "roles", &etcd.role_list().await?);
         }
         Role::Add(role)
@@ -126,7 +126,7 @@ async fn run(global: &Global, command: Role) -> CommandResult {
         | Role::GrantPermission { role, .. }
         | Role::RevokePermission { role, .. } => role,
     };
-    let etcd = etcd_connection::client(global, reach)?;
+    let etcd = global.cluster().api_client(reach.timeout)?;
     let text = match &command {
         Role::Add(_) => {
             etcd.role_add(role).await?;
@@ -160,7 +160,7 @@ async fn run(global: &Global, command: Role) -> CommandResult {
         }
         Role::List(_) => unreachable!("it returns above"),
     };
-    report(global, &json!({ "role": role }), role, text)
+    global.report(&json!({ "role": role }), role, text)
 }
 
 fn show(global: &Global, role: &str, all: &[Permission], encoding: Encoding) -> CommandResult {

@@ -2,9 +2,9 @@
 
 use serde_json::json;
 
-use super::{parse_name, report, report_names};
+use super::{parse_name, report_names};
 use crate::Global;
-use crate::common::etcd_connection::{self, EtcdConnectOptions};
+use crate::common::etcd_connection::EtcdConnectOptions;
 use crate::common::job::{Job, Needs};
 use crate::common::login_options::new_password;
 use crate::failure::{CommandResult, Failure};
@@ -107,7 +107,7 @@ pub fn job(command: User) -> Job {
 async fn run(global: &Global, command: User) -> CommandResult {
     let UserName { user, reach } = match &command {
         User::List(reach) => {
-            let etcd = etcd_connection::client(global, reach)?;
+            let etcd = global.cluster().api_client(reach.timeout)?;
             return report_names(global, "users", &etcd.user_list().await?);
         }
         User::Add { user, .. } | User::Delete(user) | User::Get(user) | User::Passwd(user) => user,
@@ -118,7 +118,7 @@ async fn run(global: &Global, command: User) -> CommandResult {
         return Err(Failure::usage("the name of a user with a password cannot contain `:`")
             .next("give only the name, and the password at the prompt or on standard input"));
     }
-    let etcd = etcd_connection::client(global, reach)?;
+    let etcd = global.cluster().api_client(reach.timeout)?;
     let mut fields = json!({ "user": user });
     let text = match &command {
         User::Add { no_password, .. } => {
@@ -153,8 +153,8 @@ async fn run(global: &Global, command: User) -> CommandResult {
                 false => format!("{user} has the roles: {}", shown.join(", ")),
             };
             let fields = json!({ "user": user, "roles": roles });
-            return report(global, &fields, &shown.join("\n"), text);
+            return global.report(&fields, shown.join("\n"), text);
         }
     };
-    report(global, &fields, user, text)
+    global.report(&fields, user, text)
 }

@@ -12,7 +12,6 @@ use crate::common::interrupt::Interrupt;
 use crate::common::job::{Job, Needs};
 use crate::common::units::short_size;
 use crate::failure::{CommandResult, Exit, Failure};
-use crate::output::{self, Format};
 use kvraft_backup_file::{Contents, Source, Summary};
 use kvraft_supervisor::backup::BackupInfo;
 use kvraft_types::Revision;
@@ -96,19 +95,13 @@ async fn run(global: &Global, command: Convert) -> CommandResult {
     let facts = converted?.map_err(write_failure)?;
     check_replacement(&file, path, None)?;
     persist(file, path, command.force)?;
-    match global.output {
-        Format::Json => output::json(&SnapshotConvertOutput { file: path, facts })?,
-        Format::Name => output::verbatim(path.display().to_string())?,
-        Format::Table => output::line(format!(
-            "{}: {} with {} keys and {} leases at revision {}",
-            path.display(),
-            short_size(facts.bytes),
-            facts.keys,
-            facts.leases,
-            facts.revision
-        ))?,
-    }
-    Ok(0)
+    let ConversionSummary { bytes, revision, keys, leases } = facts;
+    let text = format!(
+        "{}: {} with {keys} keys and {leases} leases at revision {revision}",
+        path.display(),
+        short_size(bytes)
+    );
+    global.report(&SnapshotConvertOutput { file: path, facts }, path.display(), text)
 }
 
 /// Reads `source` and writes it in etcd's format. The inner error is that of the

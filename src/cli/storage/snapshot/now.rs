@@ -38,18 +38,15 @@ pub struct Now {
     pub timeout: Duration,
 }
 
-/// One node, or all nodes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SnapshotTarget {
-    All,
-    Node(NodeId),
-}
+/// Node that takes the snapshot, or `None` for all.
+#[derive(Clone, Copy, Debug)]
+pub struct SnapshotTarget(Option<NodeId>);
 
 fn parse_target(text: &str) -> Result<SnapshotTarget, String> {
     match text {
-        "all" => Ok(SnapshotTarget::All),
+        "all" => Ok(SnapshotTarget(None)),
         _ => connection::parse_node(text)
-            .map(SnapshotTarget::Node)
+            .map(|node| SnapshotTarget(Some(node)))
             .map_err(|_| "expected a node ID (1 or greater) or `all`".to_owned()),
     }
 }
@@ -67,11 +64,7 @@ pub fn job(command: Now) -> Job {
 
 async fn run(global: &Global, command: Now) -> CommandResult {
     let supervisor = global.cluster().supervisor().await?;
-    let node = match command.node {
-        SnapshotTarget::All => None,
-        SnapshotTarget::Node(node) => Some(node),
-    };
-    let call = supervisor.take_snapshot(node, command.timeout);
+    let call = supervisor.take_snapshot(command.node.0, command.timeout);
     let taken = with_progress(&supervisor, "taking snapshots", call)
         .await
         .map_err(|failure| failure.suggest("check the nodes", global.command("cluster status")))?;

@@ -22,7 +22,7 @@ use crate::common::interrupt::Interrupt;
 use crate::common::job::{Job, Needs};
 use crate::common::units::{parse_positive_duration, short_duration, short_size};
 use crate::failure::{CommandResult, Exit, Failure};
-use crate::output::{self, Format};
+use crate::output;
 use kvraft_backup_file::{OlderBackups, may_replace, read_passphrase};
 use kvraft_control::SnapshotDescription;
 use kvraft_diagnosis::Diagnosis;
@@ -155,22 +155,18 @@ async fn run(global: &Global, command: Save) -> CommandResult {
             printed.node, printed.revision
         ));
     }
-    match global.output {
-        _ if command.is_streamed() => {}
-        Format::Json => output::json(&printed)?,
-        Format::Name => output::verbatim(printed.file.display().to_string())?,
-        Format::Table => output::line(format!(
-            "{}: {} of state as of entry {} (term {}), from node {}, in {}{}",
-            printed.file.display(),
-            short_size(printed.bytes),
-            printed.index,
-            printed.term,
-            printed.node,
-            short_duration(began.elapsed()),
-            if printed.possibly_behind { "; possibly behind" } else { "" }
-        ))?,
+    if command.is_streamed() {
+        return Ok(0);
     }
-    Ok(0)
+    let SnapshotSaveOutput { file, node, index, term, .. } = &printed;
+    let text = format!(
+        "{}: {} of state as of entry {index} (term {term}), from node {node}, in {}{}",
+        file.display(),
+        short_size(printed.bytes),
+        short_duration(began.elapsed()),
+        if printed.possibly_behind { "; possibly behind" } else { "" }
+    );
+    global.report(&printed, file.display(), text)
 }
 
 pub(super) fn refuse_to_overwrite(path: &Path, force: bool) -> Result<(), Failure> {

@@ -4,11 +4,13 @@ use serde::Serialize;
 
 use super::ScenarioRunResult;
 use crate::check::{CheckResult, render};
-use crate::experiment::guarantees::{describe_accepted, print_guarantees, untested_rows};
+use crate::experiment::guarantees::{
+    describe_accepted, print_findings, print_guarantees, untested_rows,
+};
 use kvraft_cli::Global;
 use kvraft_cli::common::units::short_duration;
 use kvraft_cli::failure::Failure;
-use kvraft_cli::output::{self, Format, Table};
+use kvraft_cli::output::{self, Format};
 use kvraft_scenario::Finding;
 use kvraft_trial::experiment::judgement::Judgement;
 use kvraft_trial::known_bugs::BugMatch;
@@ -105,11 +107,7 @@ pub fn print_text(result: &ScenarioRunResult) -> Result<(), Failure> {
     let ScenarioResult { scenario, judgement, findings, never_began, .. } = result;
     let Judgement { record, known_bugs, summary, took, .. } = judgement;
     output::line("")?;
-    let mut table = Table::new(&["line", "expectation", "held", "measured"]);
-    for Finding { line, text, held, measured } in findings {
-        table.add_row([line.to_string(), text.clone(), held.to_string(), measured.clone()]);
-    }
-    table.print()?;
+    print_findings(findings)?;
     print_guarantees(summary)?;
     let untested = record.coverage.omitted_nodes.iter().chain(&record.coverage.hindered_check);
     let untested = Vec::from_iter(untested.cloned());

@@ -5,42 +5,16 @@ use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
+use strum::{AsRefStr, EnumString};
 
 use super::verb::Verb;
 
-/// Declares [`Method`], so that the name of each variant is its name in etcd's API.
-macro_rules! methods {
-    ($($(#[$doc:meta])* $name:ident,)*) => {
-        /// Method of a call, without its service. Files and JSON contain its name.
-        #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-        #[serde(from = "String", into = "String")]
-        #[non_exhaustive]
-        pub enum Method {
-            $($(#[$doc])* $name,)*
-            /// Method that needs no treatment of its own, or that this program does not know.
-            Other(String),
-        }
-
-        impl Method {
-            /// Returns the method with exactly this name.
-            pub fn named(name: &str) -> Method {
-                match name {
-                    $(stringify!($name) => Method::$name,)*
-                    other => Method::Other(other.to_owned()),
-                }
-            }
-
-            pub fn name(&self) -> &str {
-                match self {
-                    $(Method::$name => stringify!($name),)*
-                    Method::Other(name) => name,
-                }
-            }
-        }
-    };
-}
-
-methods! {
+/// Method of a call, without its service. Files and JSON contain its name, which is that in etcd's
+/// API.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, AsRefStr, EnumString)]
+#[serde(from = "String", into = "String")]
+#[non_exhaustive]
+pub enum Method {
     Range,
     /// A range whose response comes in several messages.
     RangeStream,
@@ -74,6 +48,9 @@ methods! {
     Status,
     Authenticate,
     UserList,
+    /// Method that needs no treatment of its own, or that this program does not know.
+    #[strum(default, transparent)]
+    Other(String),
 }
 
 /// Methods that a fault can select, and that go through the log. Only these can commit late.
@@ -105,6 +82,15 @@ const QUERIES: [Method; 9] = [
 ];
 
 impl Method {
+    /// Returns the method with exactly this name.
+    pub fn named(name: &str) -> Method {
+        name.into()
+    }
+
+    pub fn name(&self) -> &str {
+        self.as_ref()
+    }
+
     /// Returns true if a user means the same by both. `get` and `delete` are verbs of Kubernetes,
     /// and also etcdctl's names for `Range` and `DeleteRange`.
     pub fn is_synonym_of(&self, other: &Method) -> bool {
