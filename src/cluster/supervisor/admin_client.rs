@@ -18,13 +18,12 @@ use tokio::time::Instant as TokioInstant;
 
 use super::cluster::Cluster;
 use super::engine::RefusedChange;
-use super::events::ClusterEvent;
 use super::leadership::Leadership;
 use super::nodes::Nodes;
 use super::refusal::Refusal;
 use kvraft_consensus::MembershipChange;
 use kvraft_control::{
-    ControlError, LeaderTransfer, NodeClient, NodeStatus, Role, SnapshotResult, State,
+    ControlError, EventKind, LeaderTransfer, NodeClient, NodeStatus, Role, SnapshotResult, State,
 };
 use kvraft_protocol::{AdminRequest, AdminResult};
 use kvraft_types::NodeId;
@@ -240,10 +239,9 @@ impl AdminClient {
         let leader = leader.map_err(|error| error.during(&format!("{whom} does not lead yet")))?;
         let took_millis = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
         self.leadership.record_leader_status(&leader);
-        let transfer = LeaderTransfer { from, to: leader.node, term: leader.term, took_millis };
-        let event = ClusterEvent::LeadershipTransferred(&transfer);
-        self.cluster.record_event(Some(leader.node), event);
-        Ok(transfer)
+        let detail = format!("from node {from}, in {took_millis} ms, term {}", leader.term);
+        self.cluster.record(Some(leader.node), EventKind::LeadershipTransferred, detail);
+        Ok(LeaderTransfer { from, to: leader.node, term: leader.term, took_millis })
     }
 
     /// Checks whether `to` could take over from `leader`.
@@ -302,8 +300,7 @@ impl AdminClient {
                 Err(error) => (false, error.to_string()),
             };
             if done {
-                self.cluster
-                    .record_event(Some(id), ClusterEvent::SnapshotTaken { report: &message });
+                self.cluster.record(Some(id), EventKind::SnapshotTaken, &message);
             }
             taken.push(SnapshotResult { node: id, done, message });
         }

@@ -6,11 +6,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::cluster::Cluster;
-use super::events::ClusterEvent;
 use super::refusal::{Danger, Refusal};
 use super::state::StateFile;
 use kvraft_chaos::Fault;
 use kvraft_config::{ClusterConfig, ClusterDirectory};
+use kvraft_control::EventKind;
 use kvraft_evidence::keys::{PublicKeys, public_keys_file};
 use kvraft_evidence::{EvidenceFile, evidence_file};
 use kvraft_kv::version::LATEST_VERSION;
@@ -87,8 +87,8 @@ pub(super) async fn collect_evidence(cluster: Rc<Cluster>) {
                 && let Some((file, what)) = find_evidence(&cluster, culprit, &keys)
                 && file.write(&path).is_ok()
             {
-                let event = ClusterEvent::LiarConvicted { offence: &what, evidence: &path };
-                cluster.record_event(Some(culprit), event);
+                let detail = format!("{what}; the evidence is in {}", path.display());
+                cluster.record(Some(culprit), EventKind::LiarConvicted, detail);
             }
         }
         tokio::time::sleep(EVIDENCE_INTERVAL).await;

@@ -40,7 +40,7 @@ use super::byzantine::check_lies;
 use super::cluster::Cluster;
 use super::consent::Consent;
 use super::engine::Unsupported;
-use super::events::{ClientFaultEnd, ClusterEvent, FaultEnd};
+use super::events::new_event;
 use super::fault_distribution::FaultDistributor;
 use super::fault_ledger::{Test, all_on_calendar, on_calendar, pauses};
 use super::leadership::Leadership;
@@ -59,7 +59,9 @@ use kvraft_chaos::{
 use kvraft_config::steady_clock::steady_millis;
 use kvraft_consensus::roster::Change;
 use kvraft_control::named_clients::{ClientInjectionResult, check_known};
-use kvraft_control::{Action, EndedFault, HealResult, InjectionResult, Role, State};
+use kvraft_control::{
+    Action, Cause, EndedFault, EventKind, HealResult, InjectionResult, Role, State,
+};
 use kvraft_types::NodeId;
 
 /// Maximum number of active faults.
@@ -76,6 +78,10 @@ const INJECTION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Maximum wait for a node's status. After that, its last report counts.
 const STATUS_TIMEOUT: Duration = Duration::from_millis(300);
+
+/// Reasons for the end of a fault whose nodes someone else has brought back.
+const NODES_RESUMED: &str = "the paused nodes are running again";
+const NODES_STARTED: &str = "the stopped nodes are running again";
 
 pub struct Faults {
     pub cluster: Rc<Cluster>,
@@ -163,7 +169,13 @@ impl Faults {
         }
         let shown = fault.shown();
         self.cluster.metrics.injected(&shown);
-        self.cluster.record_event(None, ClusterEvent::FaultBegan(&shown));
+        let limit = shown.until_millis.map(|until| until.saturating_sub(shown.since_millis));
+        let span = match limit {
+            Some(millis) => format!("for {:?}", Duration::from_millis(millis)),
+            None => "until healed".to_owned(),
+        };
+        let how = format!("{span}, by {}", shown.by);
+        self.record(EventKind::FaultBegan, Cause::Other, &shown, &how);
         self.cluster.wait_until_saved().await;
         let unheard = self.distributor.broadcast_faults(std::slice::from_ref(&fault)).await;
         // Entries that were committed before the fault took effect must not count for it.
@@ -240,13 +252,13 @@ impl Faults {
             Action::Start if self.nodes.state_of(id) == Some(State::Paused) => return Ok(()),
             Action::Pause => self.cluster.state_mut().chaos.leave_to_operator(id, pauses),
             Action::Stop => {
-                self.release(id, pauses, FaultEnd::NodesStopped);
+                self.release(id, pauses, "the paused nodes were stopped");
                 self.cluster.state_mut().chaos.leave_to_operator(id, Effects::keeps_down);
             }
-            Action::Resume | Action::Kill => self.release(id, pauses, FaultEnd::NodesResumed),
+            Action::Resume | Action::Kill => self.release(id, pauses, NODES_RESUMED),
             Action::Start | Action::Restart => {
-                self.release(id, pauses, FaultEnd::NodesResumed);
-                self.release(id, Effects::keeps_down, FaultEnd::NodesStarted);
+                self.release(id, pauses, NODES_RESUMED);
+                self.release(id, Effects::keeps_down, NODES_STARTED);
             }
         }
         self.effects.enforce(id);
@@ -271,22 +283,21 @@ impl Faults {
 
     /// Replaces each fault by the result of `revise`. One without a result ends for this reason.
     /// Returns the faults that have ended.
-    fn revise(&self, end: FaultEnd, revise: impl Fn(&Fault) -> Option<Fault>) -> Vec<Fault> {
+    fn revise(&self, why: &'static str, revise: impl Fn(&Fault) -> Option<Fault>) -> Vec<Fault> {
         let ended = self.remove(|fault| revise(fault).map(|revised| *fault = revised).is_none());
         for fault in &ended {
             let healed = fault.healed(steady_millis(), self.leadership.progress());
-            let event = ClusterEvent::FaultEnded { fault, summary: &healed, end };
-            self.cluster.record_event(None, event);
-            self.record_ended_fault(EndedFault { healed, why: Some(end.reason()) });
+            self.record(EventKind::FaultEnded, Cause::Other, fault, &format!("{why}: {healed}"));
+            self.record_ended_fault(EndedFault { healed, why: Some(why) });
         }
         ended
     }
 
     /// Takes a node out of the faults that pass `test`.
-    fn release(&self, id: NodeId, test: Test, end: FaultEnd) {
+    fn release(&self, id: NodeId, test: Test, why: &'static str) {
         let holds = |fault: &Fault| !self.is_pending(fault) && test(&fault.effects_on(id));
         if self.cluster.state().chaos.faults.iter().any(holds) {
-            self.revise(end, |it| if holds(it) { without_node(it, id) } else { Some(it.clone()) });
+            self.revise(why, |it| if holds(it) { without_node(it, id) } else { Some(it.clone()) });
             self.effects.enforce(id);
             self.cluster.mark_dirty();
         }
@@ -298,16 +309,15 @@ impl Faults {
         let is_over = |fault: &Fault| fault.is_over(now) && !self.is_pending(fault);
         let mut expired = Vec::new();
         if self.cluster.state().chaos.faults.iter().any(is_over) {
-            expired =
-                self.revise(FaultEnd::Expired, |fault| (!is_over(fault)).then(|| fault.clone()));
+            expired = self.revise("it expired", |fault| (!is_over(fault)).then(|| fault.clone()));
         }
         for id in self.nodes.ids() {
             let Some(state) = self.nodes.state_of(id) else { continue };
             if matches!(state, State::Running | State::Unresponsive) {
-                self.release(id, pauses, FaultEnd::NodesResumed);
+                self.release(id, pauses, NODES_RESUMED);
             }
             if state.is_alive() && state != State::Stopping {
-                self.release(id, Effects::keeps_down, FaultEnd::NodesStarted);
+                self.release(id, Effects::keeps_down, NODES_STARTED);
             }
         }
         if !expired.is_empty() && self.cluster.remote.is_none() {
@@ -321,7 +331,7 @@ impl Faults {
         let view = self.leadership.view();
         let model = self.cluster.config().fault_model();
         let before = self.cluster.state().chaos.faults.clone();
-        let ended = self.revise(FaultEnd::NodesRemoved, |fault| for_members(fault, &view, model));
+        let ended = self.revise("its nodes were removed", |fault| for_members(fault, &view, model));
         if self.cluster.state().chaos.faults != before {
             self.follow_partitions();
             self.cluster.state_mut().chaos.version += 1;
@@ -379,12 +389,14 @@ impl Faults {
         let model = self.cluster.config().fault_model();
         for (summary, fault) in healed.iter().zip(&ended) {
             self.record_ended_fault(EndedFault { healed: summary.clone(), why: None });
-            self.cluster.record_event(None, ClusterEvent::FaultHealed { fault, summary, model });
+            let lasted = Duration::from_millis(summary.lasted_millis);
+            let how = format!("healed after {lasted:?}: {}", summary.describe(model));
+            self.record(EventKind::FaultEnded, Cause::Healed, fault, &how);
         }
         let started = self.effects.end(&ended);
         let unheard = self.distributor.broadcast_faults(&ended).await;
         self.effects.wait_for_end(&ended, &started).await;
-        let of_clients = self.clients.end(is_meant, ClientFaultEnd::Healed).await;
+        let of_clients = self.clients.end(is_meant, Cause::Healed, "healed").await;
         self.cluster.save().await;
         for fault in of_clients? {
             let (id, what, at_begin) = (fault.id, fault.to_string(), fault.at_begin);
@@ -425,6 +437,14 @@ impl Faults {
         }
     }
 
+    /// Records how a fault began or ended. That of a drill must begin in its hidden form.
+    fn record(&self, kind: EventKind, cause: Cause, fault: &Fault, how: &str) {
+        let mut event = new_event(None, kind, format!("fault {}: {fault}, {how}", fault.id));
+        event.cause = cause;
+        event.fault = Some(Box::new(fault.clone()));
+        self.cluster.append_event(event);
+    }
+
     fn record_ended_fault(&self, fault: EndedFault) {
         let mut ended = self.ended.borrow_mut();
         ended.push_back(fault);
@@ -443,7 +463,7 @@ impl Faults {
             std::mem::take(&mut chaos.faults)
         };
         for fault in &ended {
-            self.cluster.record_event(None, ClusterEvent::FaultEndedWithCluster(fault));
+            self.record(EventKind::FaultEnded, Cause::Other, fault, "ended with the cluster");
         }
         let ids = self.nodes.ids();
         ids.into_iter().for_each(|id| self.distributor.write_faults(id));

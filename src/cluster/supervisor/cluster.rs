@@ -14,20 +14,22 @@ use futures::future::LocalBoxFuture;
 use tokio::sync::watch;
 
 use crate::engine::{self, Driver};
-use crate::events::{ClusterEvent, EventLog};
+use crate::events::{ClusterEvent, EventLog, new_event};
 use crate::metrics::Metrics;
 use crate::refusal::Refusal;
 use crate::remote::cluster::RemoteCluster;
 use crate::settings_check::check_files;
 use crate::state::{NodeRecord, StateFile, addresses_in};
 use kvraft_config::{Address, ClusterConfig, ClusterDirectory, applied};
-use kvraft_control::{Stopped, VerdictReport};
+use kvraft_control::{Event, EventKind, Stopped, VerdictReport};
 use kvraft_monitoring::files::{Labels, Target, Targets};
 use kvraft_monitoring::{MonitoredCluster, MonitoringAddresses, MonitoringSettings};
 use kvraft_process::Notifier;
 use kvraft_process::port_reservation::PortClaims;
-use kvraft_text::unix_millis;
 use kvraft_types::NodeId;
+
+/// Maximum number of violations that an event lists.
+const MAX_VIOLATIONS: usize = 8;
 
 /// Phase of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -177,10 +179,19 @@ impl Cluster {
     }
 
     /// Appends an event of `node`, or of the whole cluster, to the history.
+    pub fn record(&self, node: Option<NodeId>, kind: EventKind, detail: impl ToString) {
+        self.append_event(new_event(node, kind, detail));
+    }
+
     pub fn record_event(&self, node: Option<NodeId>, event: ClusterEvent<'_>) {
-        let kind = event.kind().to_string();
-        tracing::info!(node = node.map(|node| node.0), kind, "{event}");
-        self.events.borrow_mut().record(unix_millis(), node, &event);
+        self.append_event(event.of(node));
+    }
+
+    /// Appends an event that may have a cause or a fault.
+    pub fn append_event(&self, event: Event) {
+        let kind = event.kind.to_string();
+        tracing::info!(node = event.node.map(|node| node.0), kind, "{}", event.detail);
+        self.events.borrow_mut().push(event);
         self.metrics.event(&kind);
         self.mark_dirty();
     }
@@ -250,14 +261,18 @@ impl Cluster {
 
     /// Records the result of a trial of this cluster. Fails if the verdict is invalid.
     pub fn record_verdict(&self, report: &VerdictReport) -> Result<(), Refusal> {
-        let event = match report.verdict.as_str() {
-            "valid" => ClusterEvent::TrialValid(report),
-            "violation" => ClusterEvent::TrialViolation(report),
-            "unknown" => ClusterEvent::TrialUnknown(report),
+        let kind = match report.verdict.as_str() {
+            "valid" => EventKind::TrialValid,
+            "violation" => EventKind::TrialViolation,
+            "unknown" => EventKind::TrialUnknown,
             other => return Err(Refusal::UnknownVerdict(other.to_owned())),
         };
         self.metrics.record_verdict(report);
-        self.record_event(None, event);
+        let mut detail = format!("seed {}, {} operations", report.seed, report.operations);
+        for (what, count) in report.violations.iter().take(MAX_VIOLATIONS) {
+            detail += &format!(", {what} violated ({count})");
+        }
+        self.record(None, kind, detail);
         Ok(())
     }
 }
@@ -293,10 +308,10 @@ impl MonitoredCluster for Cluster {
     }
 
     fn record_firing_alert(&self, node: Option<NodeId>, description: &str) {
-        self.record_event(node, ClusterEvent::AlertFires { description });
+        self.record(node, EventKind::AlertFires, description);
     }
 
     fn record_ended_alert(&self, node: Option<NodeId>, name: &str) {
-        self.record_event(node, ClusterEvent::AlertOver { name });
+        self.record(node, EventKind::AlertOver, name);
     }
 }

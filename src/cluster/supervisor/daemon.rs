@@ -25,7 +25,6 @@ use tokio::sync::mpsc::UnboundedSender;
 use super::admin_client::AdminClient;
 use super::chaos::Faults;
 use super::cluster::{Cluster, Phase};
-use super::events::ClusterEvent;
 use super::fault_distribution::FaultDistributor;
 use super::launcher::clean_up;
 use super::leadership::Leadership;
@@ -39,7 +38,7 @@ use super::throughput::ThroughputHistory;
 use super::tls::ClusterTls;
 use kvraft_console::Traffic;
 use kvraft_control::named_clients::ClientsRequest;
-use kvraft_control::{Action, Stopped};
+use kvraft_control::{Action, EventKind, Stopped};
 use kvraft_monitoring::Monitoring;
 use kvraft_net::tls::{Acceptor, Protocol};
 use kvraft_text::unix_millis;
@@ -190,7 +189,7 @@ impl Supervisor {
         }
         self.traffic.close().await;
         let leader = self.leadership.current();
-        self.cluster.record_event(None, ClusterEvent::GoingDown { grace });
+        self.cluster.record(None, EventKind::ClusterGoingDown, format!("grace {grace:?}"));
         // A start in progress either has its process by now or gives up.
         let ids = self.nodes.ids();
         let (last, first): (Vec<_>, Vec<_>) = ids.into_iter().partition(|id| Some(*id) == leader);
@@ -206,7 +205,7 @@ impl Supervisor {
             clean_up(&self.nodes);
         }
         self.faults.clear_faults();
-        self.cluster.record_event(None, ClusterEvent::Down);
+        self.cluster.record(None, EventKind::ClusterDown, "all nodes have exited");
         self.cluster.wait_until_saved().await;
         self.cluster.phase.replace(Phase::Down(stopped.clone()));
         self.cluster.updates.notify();

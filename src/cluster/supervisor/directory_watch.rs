@@ -15,12 +15,12 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::cluster::Cluster;
-use crate::events::ClusterEvent;
 use crate::launch::FORMER_PATHS_FILE;
 use crate::tls::ClusterTls;
 use crate::{progress, rescue};
 use kvraft_config::create_file;
 use kvraft_config::etcd::settings_file;
+use kvraft_control::EventKind;
 use kvraft_evidence::keys::public_keys_file;
 use kvraft_process::inode;
 use kvraft_process::spawn::reopen_stderr;
@@ -159,11 +159,13 @@ impl DirectoryWatch {
                 self.socket.iter_mut().try_for_each(KeptSocket::restore),
             ),
         };
+        let path = path.display();
         match restored {
-            Ok(()) => self.cluster.record_event(None, ClusterEvent::FileRestored(&path)),
-            Err(error) => {
-                tracing::error!(%error, "cannot restore {}", path.display())
+            Ok(()) => {
+                let detail = format!("{path} was deleted or replaced, and has been written again");
+                self.cluster.record(None, EventKind::FileRestored, detail);
             }
+            Err(error) => tracing::error!(%error, "cannot restore {path}"),
         }
     }
 }

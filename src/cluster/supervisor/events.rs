@@ -8,18 +8,16 @@
 //! event cannot be written, for example because the disk is full, it is kept in memory only. The
 //! supervisor continues, because nothing depends on the history.
 
-mod cluster_event;
-mod wording;
-
 use std::collections::VecDeque;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::PathBuf;
 
-pub(crate) use self::cluster_event::{ClientFaultEnd, ClusterEvent, FaultEnd};
 use kvraft_config::ClusterDirectory;
-use kvraft_control::Event;
+use kvraft_control::{Event, EventKind};
+use kvraft_process::lifecycle::NodeEvent;
+use kvraft_text::unix_millis;
 use kvraft_types::NodeId;
 
 /// Number of events kept in memory.
@@ -30,6 +28,44 @@ const FILE_BYTES: u64 = 1 << 20;
 
 /// Maximum size of an event's detail, which may contain a node's output.
 const DETAIL_BYTES: usize = 2048;
+
+/// Returns an event of `node`, or of the whole cluster, that happens now. No program may depend on
+/// the words of `detail`.
+pub(crate) fn new_event(node: Option<NodeId>, kind: EventKind, detail: impl ToString) -> Event {
+    let mut event = Event::new(unix_millis(), kind);
+    event.node = node;
+    event.detail = detail.to_string();
+    event
+}
+
+/// Change of a node's process or of its membership.
+pub(crate) enum ClusterEvent<'a> {
+    Node(&'a NodeEvent),
+    MemberJoining,
+    LearnerAdded,
+    MemberPromoted,
+    MemberRemoved,
+    /// The cluster has refused to add a node, which is forgotten.
+    MemberDiscarded,
+}
+
+impl ClusterEvent<'_> {
+    pub(crate) fn of(self, node: Option<NodeId>) -> Event {
+        let (kind, detail) = match self {
+            Self::Node(change) => {
+                let mut event = new_event(node, change.kind(), change);
+                event.cause = change.cause();
+                return event;
+            }
+            Self::MemberJoining => (EventKind::MemberJoining, "a new node"),
+            Self::LearnerAdded => (EventKind::MemberAdded, "as a learner"),
+            Self::MemberPromoted => (EventKind::MemberPromoted, "now a voter"),
+            Self::MemberRemoved => (EventKind::MemberRemoved, ""),
+            Self::MemberDiscarded => (EventKind::MemberRemoved, "the cluster refused to add it"),
+        };
+        new_event(node, kind, detail)
+    }
+}
 
 /// History of a cluster.
 #[derive(Debug)]
@@ -125,21 +161,6 @@ impl EventLog {
         }
     }
 
-    /// Appends an event of `node`, or of the whole cluster.
-    pub(crate) fn record(
-        &mut self,
-        time_millis: u64,
-        node: Option<NodeId>,
-        event: &ClusterEvent<'_>,
-    ) {
-        let mut record = Event::new(time_millis, event.kind());
-        record.node = node;
-        record.cause = event.cause();
-        record.detail = event.to_string();
-        record.fault = event.fault().cloned().map(Box::new);
-        self.push(record);
-    }
-
     /// Appends an event, and gives it the next sequence number.
     pub fn push(&mut self, mut event: Event) {
         self.last += 1;
@@ -193,11 +214,7 @@ mod tests {
         let directory = ClusterDirectory::at(temporary.path()).unwrap();
         let mut log = EventLog::open(&directory).unwrap();
         for n in 1..=3 {
-            log.record(
-                n,
-                Some(NodeId(n)),
-                &ClusterEvent::SnapshotTaken { report: &"é".repeat(2000) },
-            );
+            log.push(new_event(Some(NodeId(n)), EventKind::SnapshotTaken, "é".repeat(2000)));
         }
         drop(log);
         let mut text = fs::read(directory.events()).unwrap();
@@ -205,11 +222,11 @@ mod tests {
         fs::write(directory.events(), text).unwrap();
         let mut log = EventLog::open(&directory).unwrap();
         assert_eq!(log.last, 2, "the third was torn");
-        log.record(4, None, &ClusterEvent::Down);
+        log.push(Event::new(4, EventKind::ClusterDown));
         drop(log);
         let log = EventLog::open(&directory).unwrap();
         assert_eq!(sequences(&log.after(0, 100)), [1, 2, 3]);
-        assert_eq!(log.after(0, 100)[2].kind, kvraft_control::EventKind::ClusterDown);
+        assert_eq!(log.after(0, 100)[2].kind, EventKind::ClusterDown);
     }
 
     #[test]
@@ -219,7 +236,7 @@ mod tests {
         let mut log = EventLog::open(&directory).unwrap();
         log.rotate_at = 1000;
         for n in 1..=100 {
-            log.record(n, None, &ClusterEvent::LeaderLost);
+            log.push(new_event(Some(NodeId(n)), EventKind::LeaderLost, "no longer leads"));
         }
         assert_eq!(sequences(&log.after(0, 2)), [99, 100]);
         assert_eq!(sequences(&log.after(98, 10)), [99, 100]);

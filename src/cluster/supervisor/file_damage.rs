@@ -6,9 +6,9 @@
 //! before the end that the marker names.
 
 use std::fs::{self, OpenOptions};
-use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
+use std::{fmt, io};
 
 use kvraft_chaos::catalog::{Corruption, Damage, LogFile};
 use kvraft_storage::ReadOnlyDisk;
@@ -36,6 +36,21 @@ pub(crate) struct DamagedFile {
     pub index: Option<LogIndex>,
     /// True if recovery will take the damage for a torn write.
     pub looks_torn: bool,
+}
+
+impl fmt::Display for DamagedFile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let DamagedFile { damage, file, offset, index, looks_torn } = self;
+        let entry = index.map(|index| format!("entry {index} in ")).unwrap_or_default();
+        let place = format!("{entry}{file} at offset {offset}");
+        let caveat = if *looks_torn { "; the node will take that for a torn write" } else { "" };
+        match damage {
+            Damage::Flip => write!(f, "flipped a bit of {place}{caveat}"),
+            Damage::Shorten => write!(f, "cut off everything from {place}"),
+            Damage::Zero => write!(f, "zeroed everything from {place}"),
+            Damage::Delete => write!(f, "deleted {file}"),
+        }
+    }
 }
 
 #[derive(Debug, thiserror::Error)]

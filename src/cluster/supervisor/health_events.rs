@@ -5,10 +5,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::daemon::Supervisor;
-use crate::events::ClusterEvent;
+use kvraft_control::EventKind;
 use kvraft_diagnosis::Diagnosis;
 use kvraft_health::timeouts::TimeoutChanges;
-use kvraft_health::{Health, HealthReport, ProblemKind};
+use kvraft_health::{Health, HealthReport, ProblemKind, describe_handover};
 
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -33,8 +33,9 @@ impl Headline {
 /// Records each change that lasts for two samples, so that an ordinary election causes no event.
 /// Runs forever.
 pub(super) async fn record_changes(supervisor: Rc<Supervisor>) {
+    let cluster = &supervisor.cluster;
     let has_started = || supervisor.status().health.has_started;
-    supervisor.cluster.updates.wait_until(STARTUP_GRACE, has_started).await;
+    cluster.updates.wait_until(STARTUP_GRACE, has_started).await;
     let mut recorded = Headline { health: Health::Ready.as_str(), causes: BTreeSet::new() };
     let mut previous = recorded.clone();
     let mut timeouts = TimeoutChanges::default();
@@ -44,21 +45,25 @@ pub(super) async fn record_changes(supervisor: Rc<Supervisor>) {
         tokio::time::sleep(SAMPLE_INTERVAL).await;
         for (node, handover) in supervisor.nodes.handovers() {
             if handovers.insert(node, handover) != Some(handover) {
-                supervisor.cluster.record_event(Some(node), ClusterEvent::LeaderHandover(handover));
+                cluster.record(Some(node), EventKind::LeaderHandover, describe_handover(handover));
             }
         }
         let status = supervisor.status();
         let current = Headline::of(&status.health);
-        if current == previous && current != recorded && supervisor.cluster.check_up().is_ok() {
-            let event = ClusterEvent::HealthChanged(status.health.health, &Diagnosis::of(&status));
-            supervisor.cluster.record_event(None, event);
+        if current == previous && current != recorded && cluster.check_up().is_ok() {
+            let diagnosis = Diagnosis::of(&status);
+            let mut detail = status.health.health.to_string();
+            if !diagnosis.is_healthy() {
+                detail += &format!("; {diagnosis}");
+            }
+            cluster.record(None, EventKind::HealthChanged, detail);
             recorded = current.clone();
         }
         previous = current;
         if let Some(change) = timeouts.observe(status.health.grown_timeouts.first().copied())
-            && supervisor.cluster.check_up().is_ok()
+            && cluster.check_up().is_ok()
         {
-            supervisor.cluster.record_event(None, ClusterEvent::TimeoutsChanged(&change));
+            cluster.record(None, EventKind::TimeoutsChanged, change);
         }
     }
 }

@@ -5,12 +5,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::cluster::Cluster;
-use crate::events::ClusterEvent;
 use crate::launch::leader_timeout;
 use crate::nodes::Nodes;
 use crate::refusal::Refusal;
 use kvraft_chaos::{ClusterProgress, ClusterView};
-use kvraft_control::{NodeStatus, Role, State};
+use kvraft_control::{EventKind, NodeStatus, Role, State};
 use kvraft_text::unix_millis;
 use kvraft_types::{NodeId, Term};
 
@@ -42,9 +41,9 @@ impl Leadership {
         }
         if leader.is_some() {
             self.cluster.metrics.leader_changed();
-            self.cluster.record_event(leader, ClusterEvent::LeaderChanged { term });
+            self.cluster.record(leader, EventKind::LeaderChanged, format!("leads in term {term}"));
         } else if before.0.is_some() {
-            self.cluster.record_event(before.0, ClusterEvent::LeaderLost);
+            self.cluster.record(before.0, EventKind::LeaderLost, "no longer leads");
         }
         self.cluster.mark_dirty();
     }

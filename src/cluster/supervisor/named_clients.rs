@@ -14,7 +14,7 @@ use tokio::sync::Mutex;
 use tokio::time::timeout;
 
 use crate::cluster::Cluster;
-use crate::events::{ClientFaultEnd, ClusterEvent};
+use crate::events::new_event;
 use crate::fault_ledger::all_on_calendar;
 use crate::nodes::Nodes;
 use crate::refusal::Refusal;
@@ -24,9 +24,9 @@ use crate::tls::ClusterTls;
 use kvraft_chaos::FaultId;
 use kvraft_chaos::client::{ClientFault, check_client_name};
 use kvraft_config::steady_clock::steady_millis;
-use kvraft_control::State;
 use kvraft_control::named_clients::ClientsStatus;
 use kvraft_control::relay::{API_SERVER, ClientTraffic, Ports, RelayConfig};
+use kvraft_control::{Cause, EventKind, State};
 
 const MAX_CLIENTS: usize = 256;
 
@@ -147,8 +147,8 @@ impl NamedClients {
             }
             for (name, ports) in &mut self.cluster.state_mut().clients.ports {
                 for (_, address) in ports.extract_if(.., |_, it| report.taken.contains(it)) {
-                    let event = ClusterEvent::ClientPortTaken { client: name, address };
-                    self.cluster.record_event(None, event);
+                    let detail = format!("client {name}: {address} is taken by another process");
+                    self.cluster.record(None, EventKind::PortChanged, detail);
                 }
             }
         }
@@ -190,7 +190,8 @@ impl NamedClients {
         let Some(fault) = faults.iter_mut().find(is_same) else { return };
         if reported.fired > fault.fired {
             if fault.fired == 0 {
-                self.cluster.record_event(None, ClusterEvent::ClientFaultFired(fault));
+                let detail = format!("fault {id}: {}", fault.spec);
+                self.cluster.record(None, EventKind::FaultFired, detail);
             }
             self.cluster.metrics.client_fault_fired(fault, reported.fired - fault.fired);
             self.cluster.mark_dirty();
@@ -198,8 +199,7 @@ impl NamedClients {
         (fault.fired, fault.note) = (reported.fired, reported.note.clone());
         if fault.ended_millis.is_none() && reported.ended_millis.is_some() {
             fault.ended_millis = reported.ended_millis.into_iter().chain(fault.until_millis).min();
-            let end = ClientFaultEnd::ByItself;
-            self.cluster.record_event(None, ClusterEvent::ClientFaultEnded { fault, end });
+            self.cluster.record(None, EventKind::FaultEnded, format!("fault {id}: {fault}"));
         }
     }
 
@@ -212,15 +212,18 @@ impl NamedClients {
         faults.extend_from_slice(added);
         for fault in added {
             self.cluster.metrics.client_fault_injected(fault);
-            self.cluster.record_event(None, ClusterEvent::ClientFaultBegan(fault));
+            let detail = format!("fault {}: {}, by {}", fault.id, fault.spec, fault.by);
+            self.cluster.record(None, EventKind::FaultBegan, detail);
         }
     }
 
     /// Ends the selected faults, and returns them when the writes that they held have committed.
+    /// Their events get `cause`, and end with the words `how`.
     pub async fn end(
         &self,
         is_meant: impl Fn(&FaultId) -> bool,
-        end: ClientFaultEnd,
+        cause: Cause,
+        how: &str,
     ) -> Result<Vec<ClientFault>, Refusal> {
         let mut ids = Vec::new();
         for fault in &mut self.cluster.state_mut().clients.faults {
@@ -236,7 +239,10 @@ impl NamedClients {
         let mut ended = self.cluster.state().clients.faults.clone();
         ended.retain(|fault| ids.contains(&fault.id));
         for fault in &ended {
-            self.cluster.record_event(None, ClusterEvent::ClientFaultEnded { fault, end });
+            let detail = format!("fault {}: {fault}, {how}", fault.id);
+            let mut event = new_event(None, EventKind::FaultEnded, detail);
+            event.cause = cause;
+            self.cluster.append_event(event);
         }
         synced.map(|_| ended)
     }
@@ -246,7 +252,7 @@ impl NamedClients {
         if self.cluster.state().clients.ports.is_empty() {
             return;
         }
-        let _ = self.end(|_| true, ClientFaultEnd::WithCluster).await;
+        let _ = self.end(|_| true, Cause::Other, "ended with the cluster").await;
         let _turn = self.exchange.lock().await;
         if let Err(error) = relay_process::stop(&self.cluster.directory).await {
             tracing::warn!(%error, "cannot stop the relay");

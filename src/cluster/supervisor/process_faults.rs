@@ -19,7 +19,6 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::cluster::Cluster;
-use super::events::ClusterEvent;
 use super::fault_ledger::{GuardRecord, WantedGuard, pauses};
 use super::file_damage::damage_file;
 use super::node_actions::{KILL_TIMEOUT, START_TIMEOUT};
@@ -27,7 +26,7 @@ use super::nodes::Nodes;
 use super::refusal::Refusal;
 use kvraft_chaos::catalog::{Corruption, LogFile, Stop};
 use kvraft_chaos::{Effects, Fault, FaultId};
-use kvraft_control::{Action, State};
+use kvraft_control::{Action, EventKind, State};
 use kvraft_process::guard::{self};
 use kvraft_process::{Exit, Identity, Process, Signal};
 use kvraft_types::NodeId;
@@ -165,7 +164,7 @@ impl ProcessFaults {
             tokio::task::spawn_blocking(move || damage_file(&log, &corruption, rand::random()));
         let done = done.await.map_err(Refusal::passed)?;
         let place = done.map_err(|error| Refusal::NotCorrupted { node: id, error })?;
-        self.cluster.record_event(Some(id), ClusterEvent::LogCorrupted(&place));
+        self.cluster.record(Some(id), EventKind::LogCorrupted, place);
         self.unrepaired.borrow_mut().insert(id);
         Ok(())
     }

@@ -56,7 +56,7 @@ use serde::Serialize;
 use super::core_choice::hard_state_format;
 use super::directory_lock::{SupervisorError, lock};
 use super::engine::node_processes;
-use super::events::{ClusterEvent, EventLog};
+use super::events::{EventLog, new_event};
 use super::offline_log::{self, LogSummary, OfflineError};
 use super::state::{Mode, Retirement, StateError, StateFile};
 use super::{launch, progress};
@@ -65,6 +65,7 @@ use kvraft_config::{
 };
 use kvraft_consensus::roster::Roster;
 use kvraft_consensus::{Configuration, FaultModel, SnapshotMetadata};
+use kvraft_control::EventKind;
 use kvraft_hosts::revision_jump::RevisionJump;
 use kvraft_process::ProcessList;
 use kvraft_storage::Identity;
@@ -433,8 +434,9 @@ fn finish(
     state.write(&directory.supervisor_json())?;
     in_use::clear(directory.path());
     if let Ok(mut events) = EventLog::open(directory) {
-        let event = ClusterEvent::Recovered { from: plan.chosen, voters: &plan.voters_after };
-        events.record(unix_millis(), None, &event);
+        let voters = Vec::from_iter(plan.voters_after.iter().map(NodeId::to_string)).join(", ");
+        let detail = format!("from node {}; voters: {voters}", plan.chosen);
+        events.push(new_event(None, EventKind::ClusterRecovered, detail));
     }
     Ok(())
 }

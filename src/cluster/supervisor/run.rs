@@ -35,7 +35,7 @@ use super::cluster::Cluster;
 use super::daemon::Supervisor;
 use super::directory_lock::{SupervisorError, failed, lock};
 use super::directory_watch::DirectoryWatch;
-use super::events::{ClusterEvent, EventLog};
+use super::events::EventLog;
 use super::launcher::Launcher;
 use super::metrics::Metrics;
 use super::node_actions::remove_sockets;
@@ -53,6 +53,7 @@ use kvraft_config::{
     steady_clock,
 };
 use kvraft_console::{Console, Token};
+use kvraft_control::EventKind;
 use kvraft_observe::origin_policy::OriginPolicy;
 use kvraft_observe::{HttpAccess, HttpError, HttpServer, MetricsToken, Registry, TlsMetrics};
 use kvraft_process::port_holder::is_taken;
@@ -127,8 +128,8 @@ pub async fn run(options: Options) -> Result<SupervisorExit, SupervisorError> {
     cluster.claim_ports();
     let supervisor = Supervisor::new(cluster, starts, options.foreground);
     let Supervisor { cluster, nodes, tls, leadership, faults, membership, .. } = &*supervisor;
-    for event in startup_events {
-        cluster.record_event(None, event);
+    for (kind, detail) in startup_events {
+        cluster.record(None, kind, detail);
     }
     let configured = tls.configure_tls(cluster.config().tls);
     configured.map_err(io::Error::other).map_err(failed("serve TLS"))?;
@@ -272,7 +273,8 @@ async fn handle_signal(supervisor: &Rc<Supervisor>, name: &str) -> SupervisorExi
         return SupervisorExit::Down;
     }
     supervisor.traffic.close().await;
-    supervisor.cluster.record_event(None, ClusterEvent::SupervisorStopped { signal: name });
+    let detail = format!("{name}; the nodes keep running");
+    supervisor.cluster.record(None, EventKind::SupervisorStopped, detail);
     supervisor.cluster.wait_until_saved().await;
     SupervisorExit::NodesRunOn
 }
@@ -310,15 +312,17 @@ fn prepare(
     state: &mut StateFile,
     found: &RunningNodes,
     ports: &mut PortClaims,
-) -> Result<Vec<ClusterEvent<'static>>, SupervisorError> {
+) -> Result<Vec<(EventKind, String)>, SupervisorError> {
     let mut startup_events = Vec::new();
     let boot = process::boot().map_err(failed("read the boot id"))?;
     let runs = |id| found.iter().any(|(found, _)| *found == id);
     if let Some(last) = &state.supervisor {
         if last.boot != boot {
-            startup_events.push(ClusterEvent::MachineRestarted);
+            let detail = "the machine was restarted: all processes are gone".to_owned();
+            startup_events.push((EventKind::StaleState, detail));
         } else if state.mode == Mode::Up {
-            startup_events.push(ClusterEvent::SupervisorReplaced { running_nodes: found.len() });
+            let detail = format!("found {} nodes running", found.len());
+            startup_events.push((EventKind::SupervisorReplaced, detail));
         }
     }
     if found.is_empty() {
@@ -328,8 +332,8 @@ fn prepare(
     let chosen = launch::chosen_addresses(directory, state);
     // The user may choose a port that another cluster has claimed for a stopped node.
     let is_lost = |at| !ports.claim(at) && (!chosen.contains(&at) || is_taken(at));
-    for port in state.replace_ports(|id| !runs(id), is_lost)? {
-        startup_events.push(ClusterEvent::PortChanged(port));
+    for change in state.replace_ports(|id| !runs(id), is_lost)? {
+        startup_events.push((EventKind::PortChanged, change));
     }
     for (id, record) in &mut state.nodes {
         if state.mode == Mode::Down {
@@ -375,7 +379,7 @@ fn prepare(
     if let Err(error) = applied::record(directory, config) {
         tracing::warn!("cannot record the applied settings: {error}");
     }
-    startup_events.push(ClusterEvent::SupervisorStarted { pid: std::process::id() });
+    startup_events.push((EventKind::SupervisorStarted, format!("pid {}", std::process::id())));
     Ok(startup_events)
 }
 

@@ -25,7 +25,7 @@ use kvraft_types::{ClusterId, NodeId};
 mod port_allocator;
 mod position;
 
-pub(super) use port_allocator::{PortAllocator, PortChange, addresses_in};
+pub(super) use port_allocator::{PortAllocator, addresses_in};
 pub(super) use position::Position;
 
 /// Version of the file format.
@@ -292,18 +292,19 @@ impl StateFile {
     }
 
     /// Replaces the ports of metrics, the etcd API and clients that another process took while the
-    /// nodes were down. Peer addresses are in the log and never change.
+    /// nodes were down. Peer addresses are in the log and never change. Describes each change.
     pub(crate) fn replace_ports(
         &mut self,
         is_down: impl Fn(NodeId) -> bool,
         mut is_taken: impl FnMut(SocketAddr) -> bool,
-    ) -> Result<Vec<PortChange>, StateError> {
+    ) -> Result<Vec<String>, StateError> {
         let mut ports = PortAllocator::beside(self);
         let mut changes = Vec::new();
         let mut replace = |address: &mut SocketAddr, purpose: String| -> Result<(), StateError> {
             if is_taken(*address) {
                 let new = ports.next()?;
-                changes.push(PortChange { purpose, old: *address, new });
+                let loss = format!("{purpose}: {address} is taken by another process");
+                changes.push(format!("{loss}, now using {new}"));
                 *address = new;
             }
             Ok(())

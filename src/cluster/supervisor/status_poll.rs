@@ -24,12 +24,11 @@ use std::time::{Duration, Instant};
 use tokio::task::JoinHandle;
 
 use crate::cluster::Cluster;
-use crate::events::ClusterEvent;
 use crate::fault_distribution::FaultDistributor;
 use crate::leadership::Leadership;
 use crate::nodes::{Nodes, SupervisedNode};
 use crate::poll_interval;
-use kvraft_control::{NodeClient, NodeStatus, State};
+use kvraft_control::{EventKind, NodeClient, NodeStatus, State};
 use kvraft_process::Identity;
 use kvraft_text::unix_millis;
 use kvraft_types::NodeId;
@@ -158,8 +157,8 @@ impl Poller {
             (before.as_deref() != Some(version)).then(|| (version.to_owned(), before))
         });
         if let Some((version, before)) = change.flatten() {
-            let event = ClusterEvent::NodeVersion { version: &version, before: before.as_deref() };
-            self.cluster.record_event(Some(id), event);
+            let after = before.map(|before| format!(", after {before}")).unwrap_or_default();
+            self.cluster.record(Some(id), EventKind::NodeVersion, format!("runs {version}{after}"));
         }
     }
 

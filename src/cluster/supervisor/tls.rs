@@ -10,9 +10,9 @@ use std::time::Duration;
 use super::certificate_copy::CertificateCopy;
 use super::certificate_set;
 use super::cluster::Cluster;
-use super::events::ClusterEvent;
 use kvraft_ca::SUPERVISOR;
 use kvraft_config::{ClusterConfig, TlsMode, TlsSettings};
+use kvraft_control::EventKind;
 use kvraft_net::tls::{Acceptor, ClientAuth, Credentials, ServerTls, TlsError, TlsFiles};
 
 /// Interval between checks for certificates that are due for renewal.
@@ -112,7 +112,8 @@ impl ClusterTls {
         match self.copy.borrow().restore() {
             Ok(false) => {}
             Ok(true) => {
-                self.cluster.record_event(None, ClusterEvent::CertificatesRestored(&path));
+                let detail = format!("{} was deleted, and has been written again", path.display());
+                self.cluster.record(None, EventKind::FileRestored, detail);
             }
             Err(error) => {
                 tracing::error!(%error, "cannot restore {}", path.display());

@@ -16,7 +16,7 @@ use crate::leadership::Leadership;
 use crate::nodes::{Nodes, SupervisedNode};
 use crate::state::NodeRecord;
 use kvraft_config::{Address, CLIENT_PORT, Endpoint, HostPort};
-use kvraft_control::{MemberAddress, State};
+use kvraft_control::{EventKind, MemberAddress, State};
 use kvraft_types::NodeId;
 
 pub const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -79,7 +79,7 @@ impl RemotePoller {
         for id in ids.difference(&known) {
             self.add_member(*id);
             if !known.is_empty() {
-                self.cluster.record_event(Some(*id), ClusterEvent::MemberAppeared);
+                self.cluster.record(Some(*id), EventKind::MemberAdded, "by the cluster");
             }
         }
         for member in members.iter().filter(|member| ids.contains(&member.node)) {
@@ -191,7 +191,7 @@ impl RemotePoller {
             Some((pid, uptime)) if !report.continues(pid, uptime) => {
                 self.cluster.state_mut().chaos.starts += 1;
                 self.cluster.state_mut().chaos.consume_one_shot_faults(id);
-                self.cluster.record_event(Some(id), ClusterEvent::NodeRestartedOnHost);
+                self.cluster.record(Some(id), EventKind::NodeStarted, "on its host");
             }
             Some(_) => {}
         }

@@ -7,21 +7,6 @@ use super::{StateError, StateFile};
 use kvraft_config::Address;
 use kvraft_process::port_reservation::{choose_lasting_port, choose_port};
 
-/// Port that has replaced one that another process took.
-#[derive(Debug)]
-pub(crate) struct PortChange {
-    pub purpose: String,
-    pub old: SocketAddr,
-    pub new: SocketAddr,
-}
-
-impl std::fmt::Display for PortChange {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let PortChange { purpose, old, new } = self;
-        write!(f, "{purpose}: {old} is taken by another process, now using {new}")
-    }
-}
-
 /// Returns the TCP addresses of the supervisor, the current nodes and the named clients.
 pub(crate) fn addresses_in(state: &StateFile) -> Vec<SocketAddr> {
     let tcp = |address: &Address| match address {

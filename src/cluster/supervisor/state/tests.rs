@@ -37,7 +37,7 @@ fn a_taken_port_is_replaced_only_for_nodes_that_are_down() {
     let told =
         after.replace_ports(|id| id != NodeId(2), kvraft_process::port_holder::is_taken).unwrap();
     assert_eq!(told.len(), 1);
-    assert!(told[0].to_string().starts_with("metrics of node 1: "), "{}", told[0]);
+    assert!(told[0].starts_with("metrics of node 1: "), "{}", told[0]);
     assert_ne!(after.nodes[&NodeId(1)].http, before.nodes[&NodeId(1)].http);
     assert_eq!(after.nodes[&NodeId(2)], before.nodes[&NodeId(2)]);
     drop(thieves);
