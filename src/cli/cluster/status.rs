@@ -20,10 +20,11 @@ use kvraft_consensus::{Algorithm, Capabilities};
 use kvraft_control::{ClusterStatus, NodeState, Role, State};
 use kvraft_diagnosis::{Diagnosis, unlisted_faults};
 use kvraft_evidence::evidence_file;
-use kvraft_handle::{Hosts, StatusView};
+use kvraft_handle::StatusView;
 use kvraft_health::{ElectionTimeout, Problem};
 use kvraft_net::tls::cluster_mode;
 use kvraft_supervisor::engine;
+use kvraft_supervisor::remote::Attachment;
 use kvraft_types::NodeId;
 
 /// Show the nodes: state, role, progress, endpoints
@@ -84,7 +85,6 @@ pub fn print(global: &Global, status: &ClusterStatus) -> Result<(), Failure> {
     match global.output {
         Format::Json => {
             let pending = super::pending::of(global, status);
-            let (convicted, hosts) = (status.convicted(), remote.map(Hosts::of_members));
             let engine = engine::of_status(status).name();
             let diagnosis = Diagnosis::of(status);
             let remedy = global.cluster().remedy(&diagnosis);
@@ -99,8 +99,8 @@ pub fn print(global: &Global, status: &ClusterStatus) -> Result<(), Failure> {
                 grown_timeouts: &health.grown_timeouts,
                 tls: tls_mode(global, status)?,
                 consensus: status.consensus(),
-                convicted,
-                hosts,
+                convicted: status.convicted(),
+                hosts: remote.map(Attachment::member_hosts),
                 pending_settings: pending.iter().flatten().map(|setting| &*setting.key).collect(),
             })
         }
@@ -128,7 +128,7 @@ struct ClusterStatusOutput<'a> {
 }
 
 fn tls_mode(global: &Global, status: &ClusterStatus) -> Result<TlsMode, Failure> {
-    Ok(match global.cluster().hosts().map(Hosts::have_tls) {
+    Ok(match global.cluster().hosts().map(Attachment::has_tls) {
         Some(true) => TlsMode::Require,
         _ => cluster_mode(&ClusterDirectory::at(&status.directory)?),
     })

@@ -106,7 +106,7 @@ async fn wait_until_spare(
     timeout: Duration,
 ) -> Result<ClusterStatus, Failure> {
     let hosts = global.cluster().hosts();
-    let hosts = hosts.ok_or_else(|| Failure::usage("--can-stop needs --endpoints"))?.of_members();
+    let hosts = hosts.ok_or_else(|| Failure::usage("--can-stop needs --endpoints"))?.member_hosts();
     let Some((&node, _)) = hosts.iter().find(|(_, it)| *it == host) else {
         return Err(Failure::usage(format!("{host} is not a member"))
             .suggest("check the hosts", global.command("member list")));

@@ -12,7 +12,7 @@ use crate::output::{self, Progress};
 use kvraft_config::ClusterDirectory;
 use kvraft_control::SupervisorClient;
 use kvraft_etcd_client::survey::SurveyedMember;
-use kvraft_handle::{Activity, Operator, ProgressLine};
+use kvraft_handle::{Operator, ProgressLine};
 use kvraft_net::login::Login;
 use kvraft_net::tls::Credentials;
 
@@ -51,21 +51,20 @@ impl Operator for TerminalOperator {
         output::command(line);
     }
 
-    fn begin(&self, activity: Activity) -> Box<dyn ProgressLine> {
-        Box::new(match activity {
-            Activity::Copying { bytes } | Activity::ReadingBackup { bytes } => {
-                Progress::bytes(activity.to_string(), bytes)
-            }
-            _ => Progress::spinner(activity.to_string()),
-        })
+    fn begin(&self, activity: &str) -> Box<dyn ProgressLine> {
+        Box::new(Progress::spinner(activity))
+    }
+
+    fn begin_copy(&self, activity: &str, total: Option<u64>) -> Box<dyn ProgressLine> {
+        Box::new(Progress::bytes(activity, total))
     }
 
     fn follow<'a>(
         &'a self,
         supervisor: &'a SupervisorClient,
-        activity: Activity,
+        activity: &'a str,
     ) -> LocalBoxFuture<'a, Failure> {
-        Box::pin(async move { supervisor_call::follow(supervisor, &activity.to_string()).await })
+        Box::pin(supervisor_call::follow(supervisor, activity))
     }
 
     fn confirm_removal<'a>(
@@ -91,8 +90,8 @@ async fn confirm_removal(member: &SurveyedMember) -> Result<(), Failure> {
 }
 
 impl ProgressLine for Progress {
-    fn continue_with(&self, activity: Activity) {
-        self.message(activity.to_string());
+    fn continue_with(&self, activity: &str) {
+        self.message(activity);
     }
 
     fn copied(&self, bytes: u64) {

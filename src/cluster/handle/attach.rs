@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::etcd_cluster::EtcdCluster;
-use super::{Activity, ClusterHandle, Kind};
+use super::{ClusterHandle, Kind};
 use kvraft_failure::Failure;
 use kvraft_store_client::probe::{self, Connected};
 use kvraft_supervisor::remote::{AttachError, Attachment, RemoteOptions};
@@ -26,7 +26,7 @@ pub async fn attach(
     let endpoints = cluster.selection.endpoints.clone();
     let options = RemoteOptions { endpoints, tls, login: cluster.login()?, exec };
     let deadline = Instant::now() + timeout;
-    let _progress = cluster.operator.begin(Activity::Connecting);
+    let _progress = cluster.operator.begin("connecting");
     loop {
         let native = Attachment::open(options.clone());
         match probe::connect(&options.endpoints, options.tls.as_ref(), ETCD_TIMEOUT, native).await {

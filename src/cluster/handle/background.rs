@@ -1,11 +1,11 @@
 //! Blocking work on another thread, so that this one can show progress and notice signals.
 
-use super::{Activity, ClusterHandle};
+use super::ClusterHandle;
 use kvraft_failure::Failure;
 
 pub async fn run<T: Send + 'static>(
     cluster: &ClusterHandle,
-    activity: Activity,
+    activity: &str,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Failure> {
     let _progress = cluster.operator.begin(activity);

@@ -18,26 +18,13 @@ const CHOOSE_ANOTHER_NAME: &str =
 
 /// One of the engines.
 #[derive(Clone, Copy, Debug)]
-pub struct EngineName(Name);
-
-#[derive(Clone, Copy, Debug)]
-enum Name {
-    Kvraft,
-    Etcd,
-}
+pub struct EngineName(&'static dyn Engine);
 
 impl EngineName {
-    pub const ALL: [EngineName; 2] = [EngineName(Name::Kvraft), EngineName(Name::Etcd)];
+    pub const ALL: [EngineName; 2] = [EngineName(&Kvraft), EngineName(&Etcd)];
 
     pub fn as_str(self) -> &'static str {
-        self.engine().name()
-    }
-
-    fn engine(self) -> &'static dyn Engine {
-        match self.0 {
-            Name::Kvraft => &Kvraft,
-            Name::Etcd => &Etcd,
-        }
+        self.0.name()
     }
 }
 
@@ -54,7 +41,7 @@ pub struct EngineChoice<'a> {
 
 impl EngineChoice<'_> {
     pub fn engine(self) -> &'static dyn Engine {
-        self.name.map_or(&Kvraft, EngineName::engine)
+        self.name.map_or(&Kvraft, |name| name.0)
     }
 
     /// Returns the name of the engine, unless it is the default.
@@ -118,7 +105,7 @@ impl EngineChoice<'_> {
     }
 
     fn is_etcd(self) -> bool {
-        matches!(self.name, Some(EngineName(Name::Etcd)))
+        self.engine().name() == Etcd.name()
     }
 
     fn has_settings(self) -> bool {

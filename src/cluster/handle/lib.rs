@@ -7,7 +7,6 @@
 //! The crate needs no terminal. It gets passwords from an [`Operator`], and tells that one what it
 //! does. Each of its errors is a [`Failure`], with an exit code and the next steps.
 
-mod activity;
 mod attach;
 mod background;
 pub mod backup;
@@ -18,7 +17,6 @@ mod etcd_cluster;
 mod etcd_commands;
 mod etcd_program;
 mod examination;
-mod hosts;
 mod local_etcd;
 pub mod member;
 mod nodes;
@@ -60,12 +58,10 @@ use recovery::{PlannedRecovery, RecoveryRequest};
 use restore::{Restore, RestoreRequest};
 use upgrade::{Rollout, UpgradeRequest};
 
-pub use activity::Activity;
 pub use connection::{Connection, Route};
 pub use engine_choice::{EngineChoice, EngineName, check_config, save_engine};
 pub use etcd_cluster::{behind_proxy, with_timeout};
 pub use examination::Findings;
-pub use hosts::Hosts;
 pub use kvraft_store_client::StoreClient;
 pub use kvraft_store_client::messages::key_value;
 pub use operator::{Operator, ProgressLine};
@@ -144,19 +140,22 @@ impl ClusterHandle {
 
     /// True if the supervisor, and so its console, ends with this process.
     pub fn is_supervisor_temporary(&self) -> bool {
-        self.attachment().is_some()
+        self.hosts().is_some()
     }
 
-    /// Returns the hosts, if the nodes are standalone.
-    pub fn hosts(&self) -> Option<Hosts<'_>> {
-        self.attachment().map(Hosts::new)
+    /// Returns the way to the hosts, if the nodes are standalone.
+    pub fn hosts(&self) -> Option<&Attachment> {
+        match &self.kind {
+            Kind::Attached(attachment) => Some(attachment),
+            _ => None,
+        }
     }
 
     // Its files.
 
     /// Returns the directory of the cluster, which need not exist.
     pub fn directory(&self) -> Result<ClusterDirectory, LayoutError> {
-        match self.attachment() {
+        match self.hosts() {
             Some(attachment) => Ok(attachment.directory().clone()),
             None => Ok(Home::from_environment()?.cluster(&self.selection.name)),
         }
@@ -283,7 +282,7 @@ impl ClusterHandle {
     pub fn access(&self) -> Access {
         match self.kind {
             Kind::Direct | Kind::LocalEtcd => Access::Supervisor,
-            _ if self.hosts().is_some_and(|hosts| hosts.accept_faults()) => Access::Hosts,
+            _ if self.hosts().is_some_and(Attachment::can_inject) => Access::Hosts,
             _ => Access::Endpoints,
         }
     }
@@ -354,13 +353,6 @@ impl ClusterHandle {
     pub fn report_start_commands(&self, nodes: impl IntoIterator<Item = NodeId>) -> Vec<String> {
         let commands = nodes.into_iter().filter_map(|node| etcd_commands::start_of(self, node));
         etcd_commands::report(self, commands)
-    }
-
-    fn attachment(&self) -> Option<&Attachment> {
-        match &self.kind {
-            Kind::Attached(attachment) => Some(attachment),
-            _ => None,
-        }
     }
 
     fn missing(&self, directory: &ClusterDirectory) -> Failure {

@@ -2,7 +2,6 @@
 
 use futures::future::LocalBoxFuture;
 
-use super::activity::Activity;
 use kvraft_config::ClusterDirectory;
 use kvraft_control::SupervisorClient;
 use kvraft_etcd_client::survey::SurveyedMember;
@@ -31,14 +30,17 @@ pub trait Operator {
     fn show_command(&self, line: &str);
 
     /// Shows an activity until the result is dropped.
-    fn begin(&self, activity: Activity) -> Box<dyn ProgressLine>;
+    fn begin(&self, activity: &str) -> Box<dyn ProgressLine>;
+
+    /// Same as [`Operator::begin`], for an activity that counts bytes, of which there are `total`.
+    fn begin_copy(&self, activity: &str, total: Option<u64>) -> Box<dyn ProgressLine>;
 
     /// Shows the progress of a long call of the `supervisor`. The future completes only to cancel
     /// that call.
     fn follow<'a>(
         &'a self,
         supervisor: &'a SupervisorClient,
-        activity: Activity,
+        activity: &'a str,
     ) -> LocalBoxFuture<'a, Failure>;
 
     /// Fails unless the `member` may be removed, which cannot be undone.
@@ -51,8 +53,8 @@ pub trait Operator {
 /// Display of work that is under way.
 pub trait ProgressLine {
     /// Replaces the activity with its next step.
-    fn continue_with(&self, activity: Activity);
+    fn continue_with(&self, activity: &str);
 
-    /// Sets the number of bytes that [`Activity::Copying`] or [`Activity::ReadingBackup`] has done.
+    /// Sets the number of bytes that a [copy](Operator::begin_copy) has done.
     fn copied(&self, bytes: u64);
 }

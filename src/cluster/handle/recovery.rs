@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::member::add_node;
 use super::restore::raise_survivor;
-use super::{Activity, ClusterHandle, Kind};
+use super::{ClusterHandle, Kind};
 use kvraft_advice::{Advice, Command, Kvctl};
 use kvraft_control::SupervisorClient;
 use kvraft_failure::Failure;
@@ -183,7 +183,8 @@ impl Refill<'_> {
     }
 
     async fn start_survivor(&self, timeout: Duration) -> Result<SupervisorClient, LaunchError> {
-        let _progress = self.cluster.operator.begin(Activity::StartingSurvivor(self.survivor));
+        let activity = format!("starting node {} as a new cluster", self.survivor);
+        let _progress = self.cluster.operator.begin(&activity);
         let supervisor =
             launch::start(&self.cluster.directory()?, &StartOptions::default()).await?;
         launch::wait_for(&supervisor, timeout, launch::has_started).await?;

@@ -1,6 +1,6 @@
 //! Calls of a cluster's supervisor, which is replaced if it has died.
 
-use super::{Activity, ClusterHandle};
+use super::ClusterHandle;
 use kvraft_config::ClusterDirectory;
 use kvraft_control::{ClusterStatus, ControlError, SupervisorClient};
 use kvraft_failure::Failure;
@@ -63,7 +63,7 @@ pub async fn is_listening(directory: &ClusterDirectory) -> bool {
 pub async fn follow<T>(
     cluster: &ClusterHandle,
     supervisor: &SupervisorClient,
-    activity: Activity,
+    activity: &str,
     call: impl Future<Output = Result<T, ControlError>>,
 ) -> Result<T, Failure> {
     tokio::select! {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::etcd_cluster::EtcdCluster;
-use super::{Activity, ClusterHandle, Kind, supervision};
+use super::{ClusterHandle, Kind, supervision};
 use kvraft_advice::Advice;
 use kvraft_config::Endpoint;
 use kvraft_control::{ClusterStatus, SupervisorClient};
@@ -76,7 +76,7 @@ pub async fn observe(cluster: &ClusterHandle) -> Result<StatusView, Failure> {
 
 pub async fn of_supervisor(cluster: &ClusterHandle) -> SupervisorView {
     let selection = &cluster.selection;
-    let is_attached = cluster.attachment().is_some();
+    let is_attached = cluster.hosts().is_some();
     if !is_attached && (selection.replaces_local_cluster || selection.is_relayed()) {
         return SupervisorView::Elsewhere;
     }
@@ -102,17 +102,24 @@ pub async fn wait(
     timeout: Duration,
 ) -> Result<StatusView, WaitError> {
     if let Kind::ForeignEtcd(etcd) = &cluster.kind {
-        let _progress = cluster.operator.begin(Activity::Waiting(until));
+        let _progress = cluster.operator.begin(activity(until));
         return wait_for_members(etcd, until, timeout).await;
     }
     let supervisor = cluster.supervisor().await?;
-    let _progress = cluster.operator.begin(Activity::Waiting(until));
+    let _progress = cluster.operator.begin(activity(until));
     match launch::wait_for(&supervisor, timeout, |it| launch::is_reached(until, it)).await {
         Ok(status) => Ok(StatusView::Reported(Box::new(status))),
         Err(error) => Err(WaitError::Unready(Box::new(Unready {
             failure: error.into(),
             last: supervisor.status().await.ok().map(|it| StatusView::Reported(it.into())),
         }))),
+    }
+}
+
+fn activity(until: Until) -> &'static str {
+    match until {
+        Until::Leader => "waiting for a leader",
+        Until::Ready => "waiting for every node to be ready",
     }
 }
 
@@ -149,6 +156,6 @@ async fn wait_for_members(
         return polled;
     }
     let why = why.map_or(String::new(), |why| format!(": {why}"));
-    let failure = Failure::no_quorum(format!("timed out {}{why}", Activity::Waiting(until)));
+    let failure = Failure::no_quorum(format!("timed out {}{why}", activity(until)));
     Err(WaitError::Unready(Box::new(Unready { failure, last })))
 }

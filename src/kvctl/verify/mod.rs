@@ -312,7 +312,7 @@ impl Verify {
             trusts_clocks: cluster_config(status)
                 .is_some_and(|it| it.timings.lease_clock_error_millis.is_some()),
             is_own: self.cluster.up && engine::of_status(status).supports(Feature::NodeSettings),
-            remote: global.cluster().hosts().map(|it| Remote { can_inject: it.accept_faults() }),
+            remote: global.cluster().hosts().map(|hosts| Remote { can_inject: hosts.can_inject() }),
         };
         let selection = target.select(&self.faults)?;
         if let Some(remote) = target.remote {

@@ -12,8 +12,7 @@ use kvraft_config::{Address, HostPort};
 use kvraft_control::health::known_match;
 use kvraft_control::{ClusterStatus, MembershipIntent, State};
 use kvraft_etcd_client::survey::{Survey, SurveyedMember};
-use kvraft_handle::Hosts;
-use kvraft_handle::member::MemberList;
+use kvraft_supervisor::remote::Attachment;
 use kvraft_types::{LogIndex, NodeId, Term};
 
 /// List the members: role, progress, address, process
@@ -64,9 +63,9 @@ struct Row {
 }
 
 pub async fn run(global: &Global) -> CommandResult {
-    match global.cluster().members().list().await? {
-        MemberList::Reported(status) => print_reported(global, &status)?,
-        MemberList::Surveyed(survey) => print_surveyed(global, &survey)?,
+    match global.cluster().members().survey().await? {
+        Some(survey) => print_surveyed(global, &survey)?,
+        None => print_reported(global, &global.cluster().status().await?)?,
     }
     Ok(0)
 }
@@ -93,7 +92,7 @@ fn reported_rows(global: &Global, status: &ClusterStatus) -> Vec<Row> {
     let configuration = status.configuration();
     let leader = status.leader.and_then(|leader| status.node(leader)?.report.as_ref());
     let has_stable_leader = status.consensus().capabilities().stable_leader;
-    let hosts = global.cluster().hosts().map(Hosts::of_members).unwrap_or_default();
+    let hosts = global.cluster().hosts().map(Attachment::member_hosts).unwrap_or_default();
     let mut ids = configuration.members();
     ids.extend(status.nodes.iter().map(|state| state.node));
     ids.extend(status.retired.iter().map(|retired| retired.node));

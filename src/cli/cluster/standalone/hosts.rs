@@ -35,7 +35,7 @@ impl Hosts {
     pub fn of(global: &Global) -> Hosts {
         let mut hosts = Vec::new();
         if let Some(known) = global.cluster().hosts() {
-            for (node, peer) in known.of_members() {
+            for (node, peer) in known.member_hosts() {
                 // The operator may know the host by another name than its peers do.
                 let address = known.endpoint(node).and_then(|it| it.host()).unwrap_or(peer);
                 hosts.push(Host { address, node: Some(node) });

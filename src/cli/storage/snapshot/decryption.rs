@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 use crate::failure::Failure;
 use crate::output::{self, Progress};
 use kvraft_backup_file::{Caveat, Source, input_length};
-use kvraft_handle::Activity;
 
 #[derive(Debug, clap::Args)]
 pub struct Decryption {
@@ -17,8 +16,7 @@ pub struct Decryption {
 impl Decryption {
     /// Opens the backup at `path`, or standard input for `-`.
     pub(crate) async fn open(&self, path: &Path) -> Result<Source, Failure> {
-        let bytes = input_length(path);
-        let progress = Progress::bytes(Activity::ReadingBackup { bytes }.to_string(), bytes);
+        let progress = Progress::bytes("reading the backup", input_length(path));
         let report = |bytes| progress.position(bytes);
         let source = Source::open(path, self.passphrase_file.as_deref(), report).await?;
         drop(progress);

@@ -6,8 +6,8 @@ use sha2::{Digest, Sha256};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{BackupRequest, Destination, Fetched, SAVE_SURVIVOR, unwritable, without_quorum};
+use crate::ClusterHandle;
 use crate::etcd_cluster::{self, EtcdCluster, NAME_MEMBERS, with_timeout};
-use crate::{Activity, ClusterHandle};
 use kvraft_backup_cipher::Sink;
 use kvraft_control::SnapshotDescription;
 use kvraft_etcd_client::{AuthError, Client, pb};
@@ -89,7 +89,7 @@ async fn copy(
     let describe =
         |problem: &str| format!("cannot copy the snapshot of {}: {problem}", client.endpoint());
     let mut stream = client.snapshot().await?;
-    let progress = cluster.operator.begin(Activity::Copying { bytes: None });
+    let progress = cluster.operator.begin_copy("copying", None);
     let mut hash = Sha256::new();
     let mut tail = Vec::new();
     let mut bytes = 0;

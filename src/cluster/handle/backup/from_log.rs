@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use super::{Destination, Fetched, unwritable};
-use crate::{Activity, ClusterHandle, background};
+use crate::{ClusterHandle, background};
 use kvraft_control::{SnapshotDescription, SupervisorClient};
 use kvraft_failure::Failure;
 use kvraft_node_files::DataDirectory;
@@ -23,7 +23,7 @@ pub async fn find_newer(
     let directory = cluster.directory()?;
     let identity = Identity { cluster: status.cluster, node };
     let nodes: Vec<_> = status.nodes.iter().map(|it| it.node).collect();
-    background::run(cluster, Activity::ComparingLogs, move || {
+    background::run(cluster, "comparing the logs", move || {
         let newer = node_ahead_of(&directory, identity, &nodes)?;
         Some(directory.node(newer).path().to_owned())
     })
@@ -49,7 +49,7 @@ pub async fn fetch(
     })?;
     let copy = scratch.path().to_owned();
     let read = move || LogState::read(&data.log(), identity, &copy);
-    let state = background::run(cluster, Activity::ReadingLog, read).await?;
+    let state = background::run(cluster, "reading the log", read).await?;
     let state = state.map_err(|error| {
         Failure::failed(format!("cannot use the log in {}: {error}", directory.display()))
             .next("if its node is busy, stop it first; if the log is damaged, use another node")

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 use super::{
     BackupRequest, Destination, Fetched, SAVE_SURVIVOR, from_log, unwritable, without_quorum,
 };
-use crate::{Activity, ClusterHandle};
+use crate::ClusterHandle;
 use kvraft_advice::Command;
 use kvraft_client::Options;
 use kvraft_config::Home;
@@ -38,18 +38,18 @@ pub async fn fetch(
 ) -> Result<Fetched, Failure> {
     let is_stale = request.is_stale;
     let deadline = Instant::now() + request.timeout;
-    let progress = cluster.operator.begin(Activity::ReadingRevision);
+    let progress = cluster.operator.begin("reading the newest revision");
     let mut newest = None;
     if !is_stale {
         let read = newest_revision(cluster, request.timeout).await;
         newest = Some(read.map_err(|error| without_quorum(error, SAVE_SURVIVOR))?);
     }
-    progress.continue_with(Activity::WaitingForRevision);
+    progress.continue_with("waiting for an up-to-date node");
     let supervisor = cluster.supervisor().await?;
     let (state, status) =
         wait_for_revision(cluster, &supervisor, request.node, newest, deadline).await?;
     let node = state.node;
-    let reads_logs = is_stale && cluster.attachment().is_none();
+    let reads_logs = is_stale && cluster.hosts().is_none();
     if reads_logs
         && request.node.is_none()
         && let Some(directory) = from_log::find_newer(cluster, &supervisor, node).await?
@@ -63,7 +63,7 @@ pub async fn fetch(
         let directory = cluster.directory()?.node(node);
         return from_log::fetch(cluster, directory.path(), destination).await;
     }
-    progress.continue_with(Activity::TakingSnapshot(node));
+    progress.continue_with(&format!("node {node} is taking a snapshot"));
     let client = node_client(cluster, &state).await?;
     let left = deadline.saturating_duration_since(Instant::now());
     match client.order(&AdminRequest::TakeSnapshot, left).await {
@@ -91,7 +91,7 @@ pub async fn fetch(
 
 /// Returns the directory of the local cluster that the selected endpoints belong to, if any.
 fn local_directory(cluster: &ClusterHandle) -> Option<PathBuf> {
-    cluster.attachment()?;
+    cluster.hosts()?;
     let endpoints = &cluster.selection.endpoints;
     let clusters = Home::from_environment().ok()?.list().ok()?;
     let mut directories = clusters.into_iter().map(|(_, directory)| directory);
@@ -102,7 +102,7 @@ fn local_directory(cluster: &ClusterHandle) -> Option<PathBuf> {
 /// Reads the revision that the file must contain.
 async fn newest_revision(cluster: &ClusterHandle, timeout: Duration) -> Result<Revision, Failure> {
     let mut selection = cluster.selection.clone();
-    if cluster.attachment().is_none() {
+    if cluster.hosts().is_none() {
         // Sockets in KVRAFT_ENDPOINTS may belong to another cluster than the supervisor does.
         selection.endpoints.clear();
     }
@@ -133,7 +133,7 @@ async fn wait_for_revision(
         let roster = status.roster();
         let rank = |it: &&NodeState| {
             // Only on this machine can the entries be read that a node has not applied.
-            let reads_log = revision.is_none() && cluster.attachment().is_none();
+            let reads_log = revision.is_none() && cluster.hosts().is_none();
             let log = it.report.as_ref().filter(|_| reads_log).map(|it| (it.term, it.last_index));
             let applied = it.report.as_ref().map(|report| report.revision);
             (roster.reaches_quorum(it.node), Some(it.node) == status.leader, log, applied)
@@ -163,7 +163,7 @@ async fn node_client(
     cluster: &ClusterHandle,
     node: &NodeState,
 ) -> Result<Rc<NodeClient>, ControlError> {
-    match cluster.attachment() {
+    match cluster.hosts() {
         Some(attachment) => attachment.admin(node.node).await,
         None => NodeClient::connect(node.node, &node.control).await.map(Rc::new),
     }
@@ -186,7 +186,7 @@ async fn copy(
         );
         return Err(Failure::failed(why).next("try again"));
     }
-    let progress = cluster.operator.begin(Activity::Copying { bytes: Some(facts.bytes) });
+    let progress = cluster.operator.begin_copy("copying", Some(facts.bytes));
     let damaged = |what: String| {
         Failure::failed(format!("the snapshot of node {} is damaged: {what}", status.node))
             .next("save another node's snapshot with --node")

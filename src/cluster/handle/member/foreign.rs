@@ -6,8 +6,8 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::{Addition, Change, MemberName, Removal, failed_transfer, lacks_quorum};
+use crate::ClusterHandle;
 use crate::etcd_cluster::{self, EtcdCluster, voter, with_timeout};
-use crate::{Activity, ClusterHandle};
 use kvraft_advice::Command;
 use kvraft_consensus::FaultModel;
 use kvraft_consensus::roster::{self, Absence, Member, Roster};
@@ -64,7 +64,7 @@ pub async fn add(
             .next("add it with both, start its process, and then use `member promote`"));
     };
     check_quorum(survey)?;
-    let progress = cluster.operator.begin(Activity::AddingLearner);
+    let progress = cluster.operator.begin("adding a learner");
     let roster = roster(survey);
     let limit = match roster.absent_voters().next() {
         None => addition.timeout,
@@ -101,7 +101,7 @@ pub async fn promote(
         return Ok(Change::Unneeded(node));
     }
     check_quorum(survey)?;
-    let _progress = cluster.operator.begin(Activity::Promoting(node));
+    let _progress = cluster.operator.begin(&format!("promoting node {node}"));
     let client = with_timeout(&voter(survey, None)?.client, timeout);
     let deadline = Instant::now() + timeout;
     while Instant::now() < deadline {
@@ -140,7 +140,7 @@ pub async fn remove(
         }
         cluster.operator.confirm_removal(member).await?;
     }
-    let _progress = cluster.operator.begin(Activity::Removing(node));
+    let _progress = cluster.operator.begin(&format!("removing node {node}"));
     if let Some(leader) = member.contact.as_ref().ok().filter(|it| it.leads()) {
         with_timeout(&leader.client, removal.timeout).move_leader(other.node()).await?;
     }

@@ -15,7 +15,7 @@ use super::{ClusterHandle, Kind};
 use kvraft_advice::Command;
 use kvraft_config::HostPort;
 use kvraft_consensus::FaultModel;
-use kvraft_control::{ClusterStatus, LeaderTransfer};
+use kvraft_control::LeaderTransfer;
 use kvraft_engine::Feature;
 use kvraft_etcd_client::survey::Survey;
 use kvraft_failure::{Cause, Exit, Failure};
@@ -26,12 +26,6 @@ pub(crate) use supervised::add_node;
 
 pub struct Members<'a> {
     cluster: &'a ClusterHandle,
-}
-
-/// The members. A supervisor knows other facts than they tell about themselves.
-pub enum MemberList {
-    Reported(Box<ClusterStatus>),
-    Surveyed(Survey),
 }
 
 pub struct Addition {
@@ -69,13 +63,6 @@ impl<'a> Members<'a> {
         Members { cluster }
     }
 
-    pub async fn list(&self) -> Result<MemberList, Failure> {
-        Ok(match self.survey().await? {
-            Some(survey) => MemberList::Surveyed(survey),
-            None => MemberList::Reported(Box::new(self.cluster.status().await?)),
-        })
-    }
-
     /// Returns the host of each member, for a change that names hosts.
     pub async fn hosts(&self) -> Result<BTreeMap<NodeId, HostPort>, Failure> {
         if self.survey().await?.is_some() {
@@ -86,7 +73,7 @@ impl<'a> Members<'a> {
             return Err(Failure::usage("this command needs --endpoints")
                 .next("on this machine, use `member remove ID`"));
         };
-        Ok(hosts.of_members())
+        Ok(hosts.member_hosts())
     }
 
     pub async fn add(&self, addition: Addition) -> Result<Change, Failure> {
@@ -126,7 +113,7 @@ impl<'a> Members<'a> {
     }
 
     /// Surveys the members, if the cluster has no supervisor.
-    async fn survey(&self) -> Result<Option<Survey>, Failure> {
+    pub async fn survey(&self) -> Result<Option<Survey>, Failure> {
         let Kind::ForeignEtcd(etcd) = &self.cluster.kind else { return Ok(None) };
         etcd.refuse_proxy("`kvctl member`").await?.survey().await.map(Some)
     }

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::nodes::list;
 use crate::supervision::follow;
-use crate::{Activity, ClusterHandle, Kind, etcd_commands, token};
+use crate::{ClusterHandle, Kind, etcd_commands, token};
 use kvraft_advice::Advice;
 use kvraft_config::etcd::NAME_PREFIX;
 use kvraft_consensus::roster::{Absence, Member, MemberRole};
@@ -25,7 +25,7 @@ pub struct Added {
 
 pub async fn add(cluster: &ClusterHandle, addition: Addition) -> Result<Change, Failure> {
     let Addition { node, is_learner, peer_url, timeout } = addition;
-    if cluster.attachment().is_some() {
+    if cluster.hosts().is_some() {
         return Err(Failure::failed("a host joins and gets its vote by itself"));
     }
     if peer_url.is_some() {
@@ -62,7 +62,7 @@ pub async fn add_node(
 ) -> Result<Added, Failure> {
     let _token = token::lend(cluster, supervisor).await?;
     let call = supervisor.member_add(node, is_learner, timeout);
-    let node = follow(cluster, supervisor, Activity::AddingNode, call).await?;
+    let node = follow(cluster, supervisor, "adding a node", call).await?;
     Ok(Added { node, commands: report_addition(cluster, supervisor, node, is_learner).await })
 }
 
@@ -99,7 +99,7 @@ pub async fn promote(
     }
     let _token = token::lend(cluster, &supervisor).await?;
     let call = supervisor.member_promote(node, timeout);
-    let promoted = follow(cluster, &supervisor, Activity::Promoting(node), call).await;
+    let promoted = follow(cluster, &supervisor, &format!("promoting node {node}"), call).await;
     let again = cluster.selection.kvctl.command("member promote").arg(node);
     promoted.map_err(|failure| failed_change(cluster, failure, Some(again)))?;
     Ok(made(&supervisor, node).await)
@@ -107,7 +107,7 @@ pub async fn promote(
 
 pub async fn remove(cluster: &ClusterHandle, removal: Removal) -> Result<Change, Failure> {
     let Removal { member, purges, timeout, .. } = removal;
-    if purges && cluster.attachment().is_some() {
+    if purges && cluster.hosts().is_some() {
         return Err(Failure::usage("--purge cannot delete data on another machine: omit it"));
     }
     let supervisor = cluster.supervisor().await?;
@@ -119,7 +119,7 @@ pub async fn remove(cluster: &ClusterHandle, removal: Removal) -> Result<Change,
         _token = token::lend(cluster, &supervisor).await?;
     }
     let call = supervisor.member_remove(node, purges, timeout);
-    let removed = follow(cluster, &supervisor, Activity::Removing(node), call).await;
+    let removed = follow(cluster, &supervisor, &format!("removing node {node}"), call).await;
     let again = cluster
         .selection
         .kvctl
@@ -142,7 +142,7 @@ pub async fn transfer(
     };
     let _token = token::lend(cluster, &supervisor).await?;
     let call = supervisor.transfer(to, timeout);
-    let transferred = follow(cluster, &supervisor, Activity::TransferringLeadership, call).await;
+    let transferred = follow(cluster, &supervisor, "transferring leadership", call).await;
     transferred.map_err(|failure| failed_transfer(cluster, failure))
 }
 

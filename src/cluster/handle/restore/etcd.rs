@@ -10,8 +10,8 @@ use std::sync::mpsc::channel;
 
 use super::etcd_tool::{EtcdRestore, RestoreTool, SnapshotFile};
 use super::{Restore, Seed};
+use crate::background;
 use crate::etcd_program::check_program;
-use crate::{Activity, background};
 use kvraft_advice::Command;
 use kvraft_backup_file::{Contents, FileFormat, Source, Summary, memory_file};
 use kvraft_config::etcd::{EtcdSettings, data_directory, minor_version};
@@ -122,7 +122,7 @@ async fn rewrite(
         let mut file = memory_file()?;
         contents.write_for_etcd(&source, &mut file).map(|_| file)
     };
-    let written = background::run(restore.cluster, Activity::ConvertingSnapshot, write).await?;
+    let written = background::run(restore.cluster, "converting the snapshot", write).await?;
     let snapshot = SnapshotFile::Unnamed(written.map_err(unprepared)?);
     Ok(Input { snapshot, options: Vec::new(), summary })
 }

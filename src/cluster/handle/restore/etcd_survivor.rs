@@ -15,7 +15,7 @@ use tokio::time::timeout;
 
 use super::etcd_tool::{EtcdRestore, RestoreTool, SnapshotFile, command};
 use super::logs::warn_of_dropped_alarm;
-use crate::{Activity, ClusterHandle};
+use crate::ClusterHandle;
 use kvraft_backup_file::memory_file;
 use kvraft_config::etcd::{
     EtcdSettings, FORCE_NEW_CLUSTER_FLAG, architecture_variable, data_directory, database_file,
@@ -56,7 +56,7 @@ pub async fn raise_survivor(
     jump: RevisionJump,
 ) -> Result<RaisedSurvivor, Failure> {
     let id = recovery.plan.chosen;
-    let _progress = cluster.operator.begin(Activity::StartingSurvivor(id));
+    let _progress = cluster.operator.begin(&format!("starting node {id} as a new cluster"));
     let directory = cluster.directory()?;
     let config = ClusterConfig::read(&directory.cluster_toml())?;
     let settings = EtcdSettings::read(directory.path())?.of_member(id);

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::Receiver;
 
-use super::{Activity, ClusterHandle, background, etcd_commands};
+use super::{ClusterHandle, background, etcd_commands};
 use kvraft_backup_file::{Contents, Source, Summary, input_length};
 use kvraft_config::quota::Quota;
 use kvraft_config::{ClusterConfig, Home};
@@ -133,8 +133,7 @@ impl<'a> Restore<'a> {
     /// Unpacks the backup, and tries to read it.
     async fn open(&self) -> Result<(Source, Result<Contents, BackupError>), Failure> {
         let RestoreRequest { file, passphrase_file, .. } = &self.request;
-        let progress =
-            self.cluster.operator.begin(Activity::ReadingBackup { bytes: input_length(file) });
+        let progress = self.cluster.operator.begin_copy("reading the backup", input_length(file));
         let report = |bytes| progress.copied(bytes);
         let source = Source::open(file, passphrase_file.as_deref(), report).await?;
         drop(progress);
@@ -145,8 +144,7 @@ impl<'a> Restore<'a> {
             let loaded = Contents::load(&source);
             (source, loaded)
         };
-        let (source, loaded) =
-            background::run(self.cluster, Activity::CheckingSnapshot, load).await?;
+        let (source, loaded) = background::run(self.cluster, "checking the snapshot", load).await?;
         if let Some(caveat) = loaded.as_ref().ok().and_then(|contents| contents.summary.caveat()) {
             self.warn(&caveat.to_string());
         }
@@ -181,7 +179,7 @@ impl VerifiedRestore<'_> {
         let etcd = etcd_settings(&settings).cloned();
         let is_stopped = Arc::new(AtomicBool::new(false));
         let must_stop = is_stopped.clone();
-        let work = background::run(restore.cluster, Activity::WritingNodes, move || {
+        let work = background::run(restore.cluster, "writing the data of the nodes", move || {
             backup::create_cluster(&home, &config, &settings, &mut |node| {
                 write(&node)?;
                 if must_stop.load(Ordering::Relaxed) {

@@ -211,7 +211,7 @@ impl Attachment {
     }
 
     /// Returns the address of each member for its peers.
-    pub fn hosts(&self) -> BTreeMap<NodeId, HostPort> {
+    pub fn member_hosts(&self) -> BTreeMap<NodeId, HostPort> {
         self.cluster.hosts.borrow().clone()
     }
 
@@ -234,17 +234,17 @@ impl Attachment {
     pub async fn admin(&self, node: NodeId) -> Result<Rc<NodeClient>, ControlError> {
         self.cluster.admin(node).await
     }
-}
 
-/// Returns the problems of the given endpoints that are not those of a member.
-pub fn stray_endpoints(attachment: &Attachment) -> Vec<String> {
-    let (places, members) =
-        (attachment.cluster.places.borrow(), attachment.cluster.place_of.borrow());
-    let strays = places.values().filter(|place| !members.values().any(|it| Rc::ptr_eq(it, place)));
-    strays.filter_map(|place| place.problem()).collect()
-}
+    /// Returns the problems of the given endpoints that are not those of a member.
+    pub fn stray_endpoints(&self) -> Vec<String> {
+        let members = self.cluster.place_of.borrow();
+        let is_stray = |place: &&Rc<Place>| !members.values().any(|own| Rc::ptr_eq(own, place));
+        let places = self.cluster.places.borrow();
+        places.values().filter(is_stray).filter_map(|place| place.problem()).collect()
+    }
 
-/// Ends the traffic of the console's pages, and removes its keys.
-pub async fn close_console(attachment: &Attachment) {
-    attachment.supervisor.traffic.close().await;
+    /// Ends the traffic of the console's pages, and removes its keys.
+    pub async fn close_console(&self) {
+        self.supervisor.traffic.close().await;
+    }
 }
