@@ -24,7 +24,7 @@ const BY: &str = "console";
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct ActRequest {
+pub struct ActRequest {
     node: NodeId,
     action: Action,
     #[serde(default)]
@@ -33,7 +33,7 @@ struct ActRequest {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct InjectRequest {
+pub struct InjectRequest {
     injection: Injection,
     #[serde(default)]
     yes: bool,
@@ -41,7 +41,7 @@ struct InjectRequest {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct HealRequest {
+pub struct HealRequest {
     faults: Vec<FaultId>,
 }
 
@@ -112,24 +112,13 @@ async fn run_detached<T: 'static>(
     done.unwrap_or_else(|error| Err(error.to_string().into()))
 }
 
-pub async fn act(supervisor: Rc<dyn Backend>, request: Request<Incoming>) -> Response<RouteBody> {
-    let ActRequest { node, action, yes } = match read_body(request).await {
-        Ok(parsed) => parsed,
-        Err(refusal) => return refusal,
-    };
-    let task = async move { supervisor.act(node, action, yes).await };
+pub async fn act(supervisor: Rc<dyn Backend>, request: ActRequest) -> Response<RouteBody> {
+    let task = async move { supervisor.act(request.node, request.action, request.yes).await };
     respond(run_detached(task).await.map(|node| ActResponse { node }))
 }
 
-pub async fn inject(
-    supervisor: Rc<dyn Backend>,
-    request: Request<Incoming>,
-) -> Response<RouteBody> {
-    let InjectRequest { injection, yes } = match read_body(request).await {
-        Ok(parsed) => parsed,
-        Err(refusal) => return refusal,
-    };
-    let mut injection = injection;
+pub async fn inject(supervisor: Rc<dyn Backend>, request: InjectRequest) -> Response<RouteBody> {
+    let InjectRequest { mut injection, yes } = request;
     injection.by = BY.to_owned();
     let begun = run_detached(async move { supervisor.inject(injection, yes).await }).await;
     respond(begun.map(|begun| InjectResponse {
@@ -139,11 +128,8 @@ pub async fn inject(
     }))
 }
 
-pub async fn heal(supervisor: Rc<dyn Backend>, request: Request<Incoming>) -> Response<RouteBody> {
-    let HealRequest { faults } = match read_body(request).await {
-        Ok(parsed) => parsed,
-        Err(refusal) => return refusal,
-    };
+pub async fn heal(supervisor: Rc<dyn Backend>, request: HealRequest) -> Response<RouteBody> {
+    let HealRequest { faults } = request;
     let healed = run_detached(async move {
         let HealResult { healed, unheard, mut resumed, .. } =
             supervisor.heal(faults.clone()).await?;

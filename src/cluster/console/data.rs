@@ -5,12 +5,10 @@
 //! because a new login needs a quorum, and a stale read in the minority must work without one.
 
 use bytes::Bytes;
-use hyper::body::Incoming;
-use hyper::{Request, Response, StatusCode};
+use hyper::{Response, StatusCode};
 use serde::{Deserialize, Serialize};
 
 use super::Backend;
-use super::actions::read_body;
 use super::node_client::{self, token_of, with_token};
 use super::response::json;
 use kvraft_client::{ClientError, Consistency, KeyValue, Operation, Query, Revision};
@@ -26,7 +24,7 @@ const MAX_SHOWN_BYTES: usize = 1024;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct PutRequest {
+pub struct PutRequest {
     node: NodeId,
     key: String,
     value: String,
@@ -35,7 +33,7 @@ struct PutRequest {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct GetRequest {
+pub struct GetRequest {
     node: NodeId,
     key: String,
     #[serde(default)]
@@ -96,11 +94,8 @@ struct ShownValue {
     bytes: usize,
 }
 
-pub async fn put(supervisor: &dyn Backend, request: Request<Incoming>) -> Response<RouteBody> {
-    let PutRequest { node, key, value, login } = match read_body(request).await {
-        Ok(parsed) => parsed,
-        Err(refusal) => return refusal,
-    };
+pub async fn put(supervisor: &dyn Backend, request: PutRequest) -> Response<RouteBody> {
+    let PutRequest { node, key, value, login } = request;
     through_node(supervisor, node, login, async move |client| {
         let written = client.write(Operation::Put { key: key.into(), value: value.into() }).await?;
         Ok(Outcome::Written { revision: written.revision })
@@ -108,11 +103,8 @@ pub async fn put(supervisor: &dyn Backend, request: Request<Incoming>) -> Respon
     .await
 }
 
-pub async fn get(supervisor: &dyn Backend, request: Request<Incoming>) -> Response<RouteBody> {
-    let GetRequest { node, key, stale, login } = match read_body(request).await {
-        Ok(parsed) => parsed,
-        Err(refusal) => return refusal,
-    };
+pub async fn get(supervisor: &dyn Backend, request: GetRequest) -> Response<RouteBody> {
+    let GetRequest { node, key, stale, login } = request;
     let consistency = if stale { Consistency::Stale } else { Consistency::Linearizable };
     through_node(supervisor, node, login, async move |client| {
         let (answer, _) = client.query(&Query::Get { key: key.into() }, consistency).await?;

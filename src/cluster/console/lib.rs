@@ -51,6 +51,7 @@ use futures::future::LocalBoxFuture;
 use hyper::body::Incoming;
 use hyper::{Method, Request, Response, StatusCode};
 
+use actions::read_body;
 use kvraft_observe::{ExtraRoutes, RouteBody};
 use response::{error_response, json, not_allowed};
 
@@ -88,40 +89,45 @@ impl Console {
         }
     }
 
+    /// Answers a request. The error is the answer to one without the token or a valid body.
     async fn handle(
         supervisor: Rc<dyn Backend>,
         states: Rc<stream::StatePublisher>,
         token: Token,
         request: Request<Incoming>,
-    ) -> Response<RouteBody> {
+    ) -> Result<Response<RouteBody>, Response<RouteBody>> {
         let path = request.uri().path().strip_prefix(PREFIX).unwrap_or_default().to_owned();
         let method = request.method().clone();
         if let Some(response) = site::serve_or_refuse(&request, site::file(&path)) {
-            return response;
+            return Ok(response);
         }
         if path == "/proof" && method == Method::GET {
             let port = supervisor.status().http_address.port();
             let proof = token.proof(port, request.uri().query().unwrap_or_default());
-            return json(StatusCode::OK, &serde_json::json!({ "port": port, "proof": proof }));
+            return Ok(json(StatusCode::OK, &serde_json::json!({ "port": port, "proof": proof })));
         }
         if !token.is_presented_in(request.headers()) {
             let how = "the console's token is required: open the page with `kvctl console`";
-            return error_response(StatusCode::UNAUTHORIZED, how);
+            return Err(error_response(StatusCode::UNAUTHORIZED, how));
         }
-        match (path.as_str(), method) {
+        Ok(match (path.as_str(), method) {
             ("/stream", Method::GET) => stream::begin(states),
             ("/history", Method::GET) => stream::history(&*supervisor, request.uri().query()),
             ("/throughput", Method::GET) => json(StatusCode::OK, &supervisor.throughput()),
-            ("/act", Method::POST) => actions::act(supervisor, request).await,
-            ("/fault", Method::POST) => actions::inject(supervisor, request).await,
-            ("/heal", Method::POST) => actions::heal(supervisor, request).await,
-            ("/put", Method::POST) => data::put(&*supervisor, request).await,
-            ("/get", Method::POST) => data::get(&*supervisor, request).await,
-            ("/traffic", Method::POST) => traffic::begin(supervisor, request).await,
+            ("/act", Method::POST) => actions::act(supervisor, read_body(request).await?).await,
+            ("/fault", Method::POST) => {
+                actions::inject(supervisor, read_body(request).await?).await
+            }
+            ("/heal", Method::POST) => actions::heal(supervisor, read_body(request).await?).await,
+            ("/put", Method::POST) => data::put(&*supervisor, read_body(request).await?).await,
+            ("/get", Method::POST) => data::get(&*supervisor, read_body(request).await?).await,
+            ("/traffic", Method::POST) => {
+                traffic::begin(supervisor, read_body(request).await?).await
+            }
             ("/stream" | "/history" | "/throughput", _) => not_allowed("GET"),
             ("/act" | "/fault" | "/heal" | "/put" | "/get" | "/traffic", _) => not_allowed("POST"),
             _ => error_response(StatusCode::NOT_FOUND, "the console has no such path"),
-        }
+        })
     }
 }
 
@@ -132,7 +138,8 @@ impl ExtraRoutes for Console {
 
     fn answer(&self, request: Request<Incoming>) -> LocalBoxFuture<'static, Response<RouteBody>> {
         let (supervisor, states) = (self.supervisor.clone(), self.states.clone());
-        Console::handle(supervisor, states, self.token.borrow().clone(), request).boxed_local()
+        let answer = Console::handle(supervisor, states, self.token.borrow().clone(), request);
+        answer.map(|(Ok(response) | Err(response))| response).boxed_local()
     }
 }
 

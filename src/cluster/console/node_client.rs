@@ -26,28 +26,17 @@ const TIMEOUT_MILLIS: u64 = 3000;
 /// Upper bound of the time limit, which grows in slow motion.
 const MAX_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Reason why nothing was sent to a node.
-#[derive(Debug, thiserror::Error)]
-pub enum ConnectError {
-    #[error("cannot reach node {node}: {why}")]
-    Unreachable { node: NodeId, why: String },
-    #[error("another node answers at the address of node {0}")]
-    OtherNode(NodeId),
-    #[error("{0}")]
-    NoPort(ControlRefusal),
-}
-
 /// Connects to `node`. The client acts as the user of `login`, or else as nobody.
 pub async fn connect(
     supervisor: &dyn Backend,
     node: NodeId,
     login: Option<Login>,
-) -> Result<StoreClient, ConnectError> {
-    let port = supervisor.client_port(node).map_err(ConnectError::NoPort)?;
+) -> Result<StoreClient, ControlRefusal> {
+    let port = supervisor.client_port(node)?;
     let config = supervisor.config();
     let timeout = Duration::from_millis(config.timings.slow.stretch(TIMEOUT_MILLIS));
     let timeout = timeout.min(MAX_TIMEOUT);
-    let unreachable = |why| ConnectError::Unreachable { node, why };
+    let unreachable = |why: String| format!("cannot reach node {node}: {why}");
     match port {
         ClientPort::Native { place, tls } => {
             let login = match login {
@@ -61,7 +50,7 @@ pub async fn connect(
             let client = access.connect(&[place], options).await;
             let client = client.map_err(|error| unreachable(connect_problem(&error)))?;
             if client.place_of(node).await.is_none() {
-                return Err(ConnectError::OtherNode(node));
+                return Err(format!("another node answers at the address of node {node}").into());
             }
             Ok(client.into())
         }

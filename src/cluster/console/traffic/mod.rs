@@ -22,14 +22,12 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use hyper::body::Incoming;
-use hyper::{Request, Response, StatusCode};
+use hyper::{Response, StatusCode};
 use serde::Deserialize;
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 
 use super::Backend;
-use super::actions::read_body;
 use super::data::UserLogin;
 use super::response::error_response;
 use super::stream::{self, KEEP_ALIVE_INTERVAL, frame};
@@ -49,7 +47,7 @@ const REPORT_INTERVAL: Duration = Duration::from_millis(200);
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct TrafficRequest {
+pub struct TrafficRequest {
     login: Option<UserLogin>,
 }
 
@@ -64,13 +62,9 @@ struct PageTraffic {
 /// Begins the traffic of a page.
 pub(crate) async fn begin(
     supervisor: Rc<dyn Backend>,
-    request: Request<Incoming>,
+    request: TrafficRequest,
 ) -> Response<RouteBody> {
-    let TrafficRequest { login } = match read_body(request).await {
-        Ok(parsed) => parsed,
-        Err(refusal) => return refusal,
-    };
-    let login = match login {
+    let login = match request.login {
         Some(user) => Some(user.into_login().await),
         None => None,
     };
