@@ -39,6 +39,7 @@ wire!(NodeState in node_state {
 });
 
 wire!(Retired in retired { plain(node, since_millis, purged), });
+wire!(LeaderTransfer in handover { plain(from, to, term, took_millis), });
 wire!(Stopped in stopped { plain(node), text(how), });
 wire!(SnapshotResult in taken { plain(node, done), text(message), });
 
@@ -84,6 +85,7 @@ macro_rules! public_conversions {
 public_conversions! {
     NodeStatus in node_status,
     ClusterStatus in cluster_status,
+    LeaderTransfer in handover,
     Stopped in stopped,
     SnapshotResult in taken,
 }

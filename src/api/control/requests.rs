@@ -11,7 +11,7 @@ use crate::faults::{InjectionResult, nodes};
 use crate::json;
 use crate::types::{Action, LeaderTransfer, SnapshotResult};
 use kvraft_chaos::{Fault, Injection};
-use kvraft_types::{NodeId, Term};
+use kvraft_types::NodeId;
 
 /// Extra time for the supervisor's response after the timeout of the request itself.
 const RESPONSE_GRACE: Duration = Duration::from_secs(10);
@@ -106,13 +106,7 @@ impl SupervisorClient {
         let answer = response.get().map_err(&malformed)?;
         refused_with_kind(answer.get_refused(), answer.get_refusal_kind())?;
         unfinished(answer.get_unfinished())?;
-        let handover = answer.get_handover().map_err(&malformed)?;
-        Ok(LeaderTransfer {
-            from: NodeId(handover.get_from()),
-            to: NodeId(handover.get_to()),
-            term: Term(handover.get_term()),
-            took_millis: handover.get_took_millis(),
-        })
+        LeaderTransfer::read(answer.get_handover().map_err(&malformed)?)
     }
 
     /// Takes a snapshot on `node`, or on every running node.

@@ -3,14 +3,16 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use strum::{IntoStaticStr, VariantArray};
 
 use crate::ElectionTimeout;
 use kvraft_consensus::roster::{Absence, Member};
 use kvraft_types::{LogIndex, NodeId};
 
 /// Health of a cluster.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, IntoStaticStr)]
 #[serde(rename_all = "kebab-case")]
+#[strum(serialize_all = "kebab-case")]
 pub enum Health {
     /// All nodes are ready.
     Ready,
@@ -24,11 +26,7 @@ pub enum Health {
 impl Health {
     /// Returns the word used in JSON.
     pub fn as_str(self) -> &'static str {
-        match self {
-            Health::Ready => "ready",
-            Health::Degraded { .. } => "degraded",
-            Health::NotReady => "not-ready",
-        }
+        self.into()
     }
 }
 
@@ -123,8 +121,21 @@ pub struct Problem {
 }
 
 /// Kind of problem.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Serialize,
+    Deserialize,
+    IntoStaticStr,
+    VariantArray,
+)]
 #[serde(rename_all = "kebab-case")]
+#[strum(serialize_all = "kebab-case")]
 #[non_exhaustive]
 pub enum ProblemKind {
     NoLeader,
@@ -157,43 +168,12 @@ pub enum ProblemKind {
 }
 
 impl ProblemKind {
-    /// All kinds that this version reports.
-    pub const ALL: &'static [ProblemKind] = &[
-        ProblemKind::NoLeader,
-        ProblemKind::NoQuorum,
-        ProblemKind::AlarmCorrupt,
-        ProblemKind::AlarmNospace,
-        ProblemKind::StatesDiffer,
-        ProblemKind::DiskFull,
-        ProblemKind::Stalled,
-        ProblemKind::NodeNotReady,
-        ProblemKind::OverQuota,
-        ProblemKind::Unreachable,
-        ProblemKind::Slow,
-        ProblemKind::OutOfMemory,
-        ProblemKind::Overloaded,
-        ProblemKind::Failing,
-    ];
+    /// All kinds that this version reports. That leaves out `Other`, which is the last one.
+    pub const ALL: &'static [ProblemKind] = Self::VARIANTS.split_at(Self::VARIANTS.len() - 1).0;
 
     /// Returns the word used in JSON and in metrics.
     pub fn as_str(self) -> &'static str {
-        match self {
-            ProblemKind::NoLeader => "no-leader",
-            ProblemKind::NoQuorum => "no-quorum",
-            ProblemKind::AlarmCorrupt => "alarm-corrupt",
-            ProblemKind::AlarmNospace => "alarm-nospace",
-            ProblemKind::StatesDiffer => "states-differ",
-            ProblemKind::DiskFull => "disk-full",
-            ProblemKind::Stalled => "stalled",
-            ProblemKind::NodeNotReady => "node-not-ready",
-            ProblemKind::OverQuota => "over-quota",
-            ProblemKind::Unreachable => "unreachable",
-            ProblemKind::Slow => "slow",
-            ProblemKind::OutOfMemory => "out-of-memory",
-            ProblemKind::Overloaded => "overloaded",
-            ProblemKind::Failing => "failing",
-            ProblemKind::Other => "other",
-        }
+        self.into()
     }
 
     /// Returns a short name for a problem that the nodes' states and roles do not show.

@@ -1,6 +1,5 @@
 //! The engine etcd, whose node is a member of a real etcd with a sidecar.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 use std::{fs, io};
 
@@ -15,7 +14,7 @@ use kvraft_config::{
     Address, ClusterConfig, Durability, NodeDirectory, RequestSettings, Storage, TimeoutMode,
     TlsMode, Transport,
 };
-use kvraft_control::{ClusterStatus, LinkTraffic, NodeState, NodeStatus};
+use kvraft_control::{LinkTraffic, NodeState, NodeStatus};
 use kvraft_process::{self as process, Identity, Process, Signal};
 
 /// Time for a sidecar to copy etcd's last output, and files that were deleted under etcd.
@@ -93,12 +92,6 @@ impl Engine for Etcd {
             });
         }
         Ok(())
-    }
-
-    fn versions(&self, status: &ClusterStatus) -> Vec<String> {
-        let reports = status.nodes.iter().filter_map(|node| node.report.as_ref());
-        let versions = BTreeSet::from_iter(reports.filter_map(|report| self.version_of(report)));
-        versions.into_iter().map(str::to_owned).collect()
     }
 
     /// A member shows its version only once it serves its clients.

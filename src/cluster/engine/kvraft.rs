@@ -8,7 +8,7 @@ use futures::future::LocalBoxFuture;
 use super::{Driver, Engine, Feature, RefusedChange, Unsupported};
 use kvraft_chaos::{Effects, FaultKind};
 use kvraft_config::{ClusterConfig, NodeDirectory};
-use kvraft_control::{ClusterStatus, NodeState, NodeStatus};
+use kvraft_control::{NodeState, NodeStatus};
 use kvraft_process::{self as process, Identity, Process};
 
 #[derive(Debug)]
@@ -33,10 +33,6 @@ impl Engine for Kvraft {
 
     fn check_machine(&self, _: &NodeDirectory, _: &Effects) -> Result<(), Unsupported> {
         Ok(())
-    }
-
-    fn versions(&self, _: &ClusterStatus) -> Vec<String> {
-        Vec::new()
     }
 
     fn version_of<'a>(&self, _: &'a NodeStatus) -> Option<&'a str> {

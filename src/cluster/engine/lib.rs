@@ -10,6 +10,7 @@ pub mod etcd_refusal;
 mod kvraft;
 mod support;
 
+use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::io;
 use std::time::Duration;
@@ -41,11 +42,14 @@ pub trait Engine: Debug + Sync {
     /// Refuses the effects of a supported fault that this machine does not allow on a node.
     fn check_machine(&self, node: &NodeDirectory, effects: &Effects) -> Result<(), Unsupported>;
 
-    /// Returns the versions that the nodes run, if they are not those of kvraft's programs.
-    fn versions(&self, status: &ClusterStatus) -> Vec<String>;
-
-    /// Returns the version of one node, under the same condition.
+    /// Returns the version that a node runs, if it is not that of kvraft's programs.
     fn version_of<'a>(&self, report: &'a NodeStatus) -> Option<&'a str>;
+
+    /// Returns the versions of all nodes, each once.
+    fn versions<'a>(&self, status: &'a ClusterStatus) -> Vec<&'a str> {
+        let reports = status.nodes.iter().filter_map(|node| node.report.as_ref());
+        Vec::from_iter(BTreeSet::from_iter(reports.filter_map(|report| self.version_of(report))))
+    }
 
     fn supports(&self, feature: Feature) -> bool {
         !self.missing_features().contains(&feature)

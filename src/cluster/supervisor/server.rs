@@ -180,13 +180,7 @@ impl supervisor::Server for SupervisorService {
         let params = params.get()?;
         let timeout = timeout(params.get_timeout_millis());
         match self.0.admin.transfer(optional_node(params.get_to()), timeout).await {
-            Ok(handover) => {
-                let mut to = results.get().init_handover();
-                to.set_from(handover.from.0);
-                to.set_to(handover.to.0);
-                to.set_term(handover.term.0);
-                to.set_took_millis(handover.took_millis);
-            }
+            Ok(transfer) => transfer.write(results.get().init_handover()),
             Err(GoalError::Refused(why)) => {
                 results.get().set_refusal_kind(why.kind().name());
                 results.get().set_refused(why.to_string());

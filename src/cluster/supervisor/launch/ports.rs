@@ -11,8 +11,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::str::FromStr;
 
 use serde::de::{Error, SeqAccess, Visitor};
-use serde::ser::SerializeSeq;
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Deserializer};
 
 use super::{LaunchError, failed, has_nodes, name_of, recorded_directory};
 use crate::directory_lock::lock;
@@ -75,19 +74,6 @@ impl fmt::Display for PortList {
     }
 }
 
-impl Serialize for PortList {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        match self {
-            PortList::From(port) => to.serialize_u16(*port),
-            PortList::Each(ports) => {
-                let mut list = to.serialize_seq(Some(ports.len()))?;
-                ports.iter().try_for_each(|port| list.serialize_element(port))?;
-                list.end()
-            }
-        }
-    }
-}
-
 impl<'de> Deserialize<'de> for PortList {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<PortList, D::Error> {
         struct Reader;
@@ -127,23 +113,18 @@ impl<'de> Deserialize<'de> for PortList {
 }
 
 /// Chosen ports. `None` means that the system chooses.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Ports {
     /// Ports of the etcd API on the nodes.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub client: Option<PortList>,
     /// Ports of metrics, health checks and the JSON form of the etcd API on the nodes.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub http: Option<PortList>,
     /// Ports for connections between nodes, with `transport = "tcp"`.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub peer: Option<PortList>,
     /// Ports for kvctl and native clients, with `transport = "tcp"`.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub native: Option<PortList>,
     /// Port of the supervisor's console and metrics.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub console: Option<u16>,
 }
 
