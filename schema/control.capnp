@@ -159,7 +159,8 @@ struct PeerStatus {
 interface Supervisor {
   # If a request cannot be carried out, `refused` holds a human-readable message that says what is
   # wrong and what to do next. It is empty on success. `refusalKind` is then `no-such-node`,
-  # `guarded` or `other`.
+  # `guarded`, `no-user`, `login-failed`, `invalid-token`, `permission-denied` or `other`. Read an
+  # unknown word as `other`.
   status     @0 () -> (status :ClusterStatus, health :Text, withoutData :List(UInt64));
                                   # health: as JSON that is internal to kvraft; other programs use
                                   # `kvctl cluster status -o json`
