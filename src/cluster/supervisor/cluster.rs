@@ -14,7 +14,7 @@ use futures::future::LocalBoxFuture;
 use tokio::sync::watch;
 
 use crate::engine::{self, Driver};
-use crate::events::{ClusterEvent, EventLog, new_event};
+use crate::events::{EventLog, new_event};
 use crate::metrics::Metrics;
 use crate::refusal::Refusal;
 use crate::remote::cluster::RemoteCluster;
@@ -181,10 +181,6 @@ impl Cluster {
     /// Appends an event of `node`, or of the whole cluster, to the history.
     pub fn record(&self, node: Option<NodeId>, kind: EventKind, detail: impl ToString) {
         self.append_event(new_event(node, kind, detail));
-    }
-
-    pub fn record_event(&self, node: Option<NodeId>, event: ClusterEvent<'_>) {
-        self.append_event(event.of(node));
     }
 
     /// Appends an event that may have a cause or a fault.

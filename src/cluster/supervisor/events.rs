@@ -16,7 +16,6 @@ use std::path::PathBuf;
 
 use kvraft_config::ClusterDirectory;
 use kvraft_control::{Event, EventKind};
-use kvraft_process::lifecycle::NodeEvent;
 use kvraft_text::unix_millis;
 use kvraft_types::NodeId;
 
@@ -36,35 +35,6 @@ pub(crate) fn new_event(node: Option<NodeId>, kind: EventKind, detail: impl ToSt
     event.node = node;
     event.detail = detail.to_string();
     event
-}
-
-/// Change of a node's process or of its membership.
-pub(crate) enum ClusterEvent<'a> {
-    Node(&'a NodeEvent),
-    MemberJoining,
-    LearnerAdded,
-    MemberPromoted,
-    MemberRemoved,
-    /// The cluster has refused to add a node, which is forgotten.
-    MemberDiscarded,
-}
-
-impl ClusterEvent<'_> {
-    pub(crate) fn of(self, node: Option<NodeId>) -> Event {
-        let (kind, detail) = match self {
-            Self::Node(change) => {
-                let mut event = new_event(node, change.kind(), change);
-                event.cause = change.cause();
-                return event;
-            }
-            Self::MemberJoining => (EventKind::MemberJoining, "a new node"),
-            Self::LearnerAdded => (EventKind::MemberAdded, "as a learner"),
-            Self::MemberPromoted => (EventKind::MemberPromoted, "now a voter"),
-            Self::MemberRemoved => (EventKind::MemberRemoved, ""),
-            Self::MemberDiscarded => (EventKind::MemberRemoved, "the cluster refused to add it"),
-        };
-        new_event(node, kind, detail)
-    }
 }
 
 /// History of a cluster.

@@ -28,7 +28,6 @@ use tokio::time::Instant as TokioInstant;
 
 use super::admin_client::{AdminClient, GoalError, Step, time_left};
 use super::cluster::Cluster;
-use super::events::ClusterEvent;
 use super::launch::assign_chosen_ports;
 use super::leadership::Leadership;
 use super::node_actions::START_TIMEOUT;
@@ -38,7 +37,7 @@ use super::tls::ClusterTls;
 use kvraft_config::MAX_NODES;
 use kvraft_consensus::MembershipChange::{self, AddLearner, Promote, Remove};
 use kvraft_consensus::roster::{Absence, Change, MemberRole};
-use kvraft_control::{MembershipIntent, NodeStatus, State};
+use kvraft_control::{EventKind, MembershipIntent, NodeStatus, State};
 use kvraft_protocol::AdminRequest;
 use kvraft_types::NodeId;
 
@@ -212,7 +211,7 @@ impl Membership {
         *self.cluster.state_mut() = state;
         let node = SupervisedNode::of(&self.cluster.state().nodes[&id], &self.cluster.config());
         self.nodes.table.borrow_mut().insert(id, node);
-        self.cluster.record_event(Some(id), ClusterEvent::MemberJoining);
+        self.cluster.record(Some(id), EventKind::MemberJoining, "a new node");
         // From here on the id is taken, even if the next steps fail.
         self.cluster.wait_until_saved().await;
         Ok(id)
@@ -308,7 +307,7 @@ impl Membership {
         self.reach(request, "is being removed", next).await?;
         if self.cluster.remote.is_none() && self.nodes.state_of(node).is_some() {
             request.report("is stopping");
-            self.retire(node, ClusterEvent::MemberRemoved).await?;
+            self.retire(node, "").await?;
         }
         Ok(())
     }

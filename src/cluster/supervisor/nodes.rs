@@ -12,7 +12,7 @@ use tokio::sync::mpsc::UnboundedSender;
 use tokio::time::Instant as TokioInstant;
 
 use crate::cluster::Cluster;
-use crate::events::ClusterEvent;
+use crate::events::new_event;
 use crate::state::NodeRecord;
 use kvraft_config::ClusterConfig;
 use kvraft_consensus::roster::MemberRole;
@@ -256,7 +256,9 @@ impl Nodes {
         for action in actions {
             match action {
                 LifecycleAction::Record(event) => {
-                    self.cluster.record_event(Some(id), ClusterEvent::Node(&event))
+                    let mut recorded = new_event(Some(id), event.kind(), &event);
+                    recorded.cause = event.cause();
+                    self.cluster.append_event(recorded);
                 }
                 LifecycleAction::Send(signal) => {
                     let sent = process.as_ref().map_or(Ok(()), |process| process.send(signal));

@@ -17,14 +17,13 @@ use tokio::time::Instant as TokioInstant;
 
 use super::Membership;
 use crate::admin_client::GoalError;
-use crate::events::ClusterEvent;
 use crate::launch::removal;
 use crate::node_actions::remove_sockets;
 use crate::state::Retirement;
 use kvraft_config::{TlsMode, ignore_not_found};
 use kvraft_consensus::MembershipChange;
 use kvraft_consensus::roster::{MemberRole, Roster};
-use kvraft_control::{MembershipIntent, NodeStatus};
+use kvraft_control::{EventKind, MembershipIntent, NodeStatus};
 use kvraft_protocol::AdminRequest;
 use kvraft_text::unix_millis;
 use kvraft_types::NodeId;
@@ -82,10 +81,10 @@ impl Membership {
         self.committed.replace(Some(leader.clone()));
         for id in self.nodes.ids().into_iter().filter(|_| self.cluster.remote.is_none()) {
             if leader.is_member(id) && !before.is_member(id) {
-                self.cluster.record_event(Some(id), ClusterEvent::LearnerAdded);
+                self.cluster.record(Some(id), EventKind::MemberAdded, "as a learner");
             }
             if leader.voters.contains(&id) && !before.voters.contains(&id) {
-                self.cluster.record_event(Some(id), ClusterEvent::MemberPromoted);
+                self.cluster.record(Some(id), EventKind::MemberPromoted, "now a voter");
             }
         }
         true
@@ -104,7 +103,7 @@ impl Membership {
         match joins_as {
             _ if self.cluster.check_up().is_err() => {}
             _ if self.nodes.is_removed(id, leader) && is_still_leaving => {
-                self.retire(id, ClusterEvent::MemberRemoved).await?;
+                self.retire(id, "").await?;
             }
             _ if !leader.is_member(id) => {}
             _ if !has_run && starts == 0 => self.nodes.transition(id, |node, _| node.up()),
@@ -121,11 +120,8 @@ impl Membership {
     }
 
     /// Stops the process of a node that is no member, and removes the node from the state.
-    pub(super) async fn retire(
-        &self,
-        id: NodeId,
-        event: ClusterEvent<'_>,
-    ) -> Result<(), GoalError> {
+    /// `detail` goes into the event.
+    pub(super) async fn retire(&self, id: NodeId, detail: &str) -> Result<(), GoalError> {
         let grace = self.cluster.config().supervisor.stop_grace();
         for stopped in self.nodes.stop_all(&[id], grace).await {
             if self.nodes.process(id).is_some() {
@@ -147,7 +143,7 @@ impl Membership {
             self.tls.provide_certificates().await;
         }
         self.leadership.update_leader();
-        self.cluster.record_event(Some(id), event);
+        self.cluster.record(Some(id), EventKind::MemberRemoved, detail);
         self.cluster.save().await;
         Ok(())
     }
@@ -171,7 +167,7 @@ impl Membership {
     /// Removes every trace of a node that the cluster has refused to add. No member has ever known
     /// its id, so the next node may have it.
     pub(super) async fn discard(&self, id: NodeId) -> Result<(), GoalError> {
-        self.retire(id, ClusterEvent::MemberDiscarded).await?;
+        self.retire(id, "the cluster refused to add it").await?;
         self.purge_data(id).await?;
         self.cluster.state_mut().nodes.remove(&id);
         self.cluster.claim_ports();

@@ -10,7 +10,6 @@ use tokio::task::JoinSet;
 use super::cluster::RemoteCluster;
 use super::place::{Answer, Place};
 use crate::cluster::Cluster;
-use crate::events::ClusterEvent;
 use crate::fault_distribution::FaultDistributor;
 use crate::leadership::Leadership;
 use crate::nodes::{Nodes, SupervisedNode};
@@ -126,7 +125,7 @@ impl RemotePoller {
         self.cluster.state_mut().nodes.remove(&id);
         self.endpoints.place_of.borrow_mut().remove(&id);
         self.endpoints.hosts.borrow_mut().remove(&id);
-        self.cluster.record_event(Some(id), ClusterEvent::MemberRemoved);
+        self.cluster.record(Some(id), EventKind::MemberRemoved, "");
     }
 
     /// Records the answer of the node at `place`. Other members that are expected there are silent.
