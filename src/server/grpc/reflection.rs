@@ -6,11 +6,10 @@
 //! The library's own reflection server is not used, because its futures must be able to move
 //! between threads, like those of all generated servers.
 
-use std::collections::BTreeMap;
-use std::sync::OnceLock;
+use std::sync::LazyLock;
 
 use prost::Message;
-use prost_types::{DescriptorProto, FileDescriptorProto, FileDescriptorSet};
+use prost_reflect::{DescriptorPool, FileDescriptor, MessageDescriptor, ServiceDescriptor};
 use tonic::Code;
 
 use super::call::{Call, reply};
@@ -38,90 +37,41 @@ impl Reflection {
     }
 }
 
-/// Descriptors of all files, with an index of their symbols.
-struct Index {
-    /// Encoded descriptors, by file name.
-    files: BTreeMap<String, Vec<u8>>,
-    /// Names of the declaring files, by the full name of the symbol.
-    symbols: BTreeMap<String, String>,
-    services: Vec<String>,
+/// Decoding cannot fail: the bytes are part of the program, and a test decodes them.
+static POOL: LazyLock<DescriptorPool> =
+    LazyLock::new(|| DescriptorPool::decode(kvraft_schema::DESCRIPTORS).unwrap_or_default());
+
+/// Returns the file that declares a message, an enum, a service, a field or a method.
+fn declaring_file(symbol: &str) -> Option<FileDescriptor> {
+    let (parent, name) = symbol.rsplit_once('.')?;
+    let has_field = |message: &MessageDescriptor| message.get_field_by_name(name).is_some();
+    let has_method = |service: &ServiceDescriptor| service.methods().any(|m| m.name() == name);
+    let message = POOL.get_message_by_name(parent).filter(has_field);
+    let service = POOL.get_service_by_name(parent).filter(has_method);
+    let message = message.or(POOL.get_message_by_name(symbol)).map(|found| found.parent_file());
+    let service = service.or(POOL.get_service_by_name(symbol)).map(|found| found.parent_file());
+    message.or(service).or(POOL.get_enum_by_name(symbol).map(|found| found.parent_file()))
 }
 
-impl Index {
-    fn get() -> &'static Index {
-        static INDEX: OnceLock<Index> = OnceLock::new();
-        INDEX.get_or_init(|| {
-            // Cannot fail: the bytes are part of the program, and a test decodes them.
-            let set = FileDescriptorSet::decode(kvraft_schema::DESCRIPTORS).unwrap_or_default();
-            Index::of(&set.file)
-        })
-    }
-
-    fn of(files: &[FileDescriptorProto]) -> Index {
-        let mut index =
-            Index { files: BTreeMap::new(), symbols: BTreeMap::new(), services: Vec::new() };
-        for file in files {
-            let (name, package) = (file.name(), file.package());
-            index.files.insert(name.to_owned(), file.encode_to_vec());
-            for message in &file.message_type {
-                index.declare_message(name, package, message);
-            }
-            for declared in &file.enum_type {
-                index.declare(name, format!("{package}.{}", declared.name()));
-            }
-            for service in &file.service {
-                let full = format!("{package}.{}", service.name());
-                for method in &service.method {
-                    index.declare(name, format!("{full}.{}", method.name()));
-                }
-                index.services.push(full.clone());
-                index.declare(name, full);
-            }
-        }
-        index
-    }
-
-    fn declare(&mut self, file: &str, symbol: String) {
-        self.symbols.insert(symbol, file.to_owned());
-    }
-
-    fn declare_message(&mut self, file: &str, within: &str, message: &DescriptorProto) {
-        let full = format!("{within}.{}", message.name());
-        for inner in &message.nested_type {
-            self.declare_message(file, &full, inner);
-        }
-        for declared in &message.enum_type {
-            self.declare(file, format!("{full}.{}", declared.name()));
-        }
-        for field in &message.field {
-            self.declare(file, format!("{full}.{}", field.name()));
-        }
-        self.declare(file, full);
-    }
-
-    fn file(&self, name: &str) -> Option<MessageResponse> {
-        let file_descriptor_proto = vec![self.files.get(name)?.clone().into()];
-        let found = pb::FileDescriptorResponse { file_descriptor_proto };
-        Some(MessageResponse::FileDescriptorResponse(found))
-    }
+fn describe(file: FileDescriptor) -> MessageResponse {
+    let file_descriptor_proto = vec![file.file_descriptor_proto().encode_to_vec().into()];
+    MessageResponse::FileDescriptorResponse(pb::FileDescriptorResponse { file_descriptor_proto })
 }
 
 fn answer(question: pb::ServerReflectionRequest) -> pb::ServerReflectionResponse {
-    let index = Index::get();
     let answered = match &question.message_request {
-        Some(MessageRequest::FileByFilename(name)) => index.file(name),
+        Some(MessageRequest::FileByFilename(name)) => POOL.get_file_by_name(name).map(describe),
         Some(MessageRequest::FileContainingSymbol(symbol)) => {
-            let file = index.symbols.get(symbol.trim_start_matches('.'));
-            file.and_then(|file| index.file(file))
+            declaring_file(symbol.trim_start_matches('.')).map(describe)
         }
         Some(MessageRequest::ListServices(_)) => {
-            let named = |name: &String| pb::ServiceResponse { name: name.clone() };
-            let service = index.services.iter().map(named).collect();
+            let names = POOL.services().map(|service| service.full_name().to_owned());
+            let service = names.map(|name| pb::ServiceResponse { name }).collect();
             Some(MessageResponse::ListServicesResponse(pb::ListServiceResponse { service }))
         }
         // No message has extensions.
         Some(MessageRequest::AllExtensionNumbersOfType(name)) => {
-            index.symbols.contains_key(name).then(|| {
+            declaring_file(name).filter(|_| !name.starts_with('.')).map(|_| {
                 let base_type_name = name.clone();
                 let none = pb::ExtensionNumberResponse { base_type_name, ..Default::default() };
                 MessageResponse::AllExtensionNumbersResponse(none)
@@ -144,6 +94,8 @@ fn refused(code: Code, message: &str) -> MessageResponse {
 
 #[cfg(test)]
 mod tests {
+    use prost_types::FileDescriptorProto;
+
     use super::*;
 
     fn ask(request: MessageRequest) -> MessageResponse {

@@ -167,21 +167,34 @@ fn write_message<C: WireFormat>(
             to.set_supports(*version);
         }
         PeerMessage::RepairRequest { index, term } => {
-            repair_messages::write_request(*index, *term, to.init_repair_request());
+            let mut to = to.init_repair_request();
+            to.set_index(index.0);
+            to.set_term(term.map_or(0, |term| term.0));
         }
         PeerMessage::RepairReply { index, verdict, applied_term, is_committed } => {
             let mut to = to.init_repair_reply();
             to.set_applied_term(applied_term.0);
             to.set_is_committed(*is_committed);
-            repair_messages::write_reply(*index, verdict, to);
+            to.set_index(index.0);
+            match verdict {
+                RepairVerdict::Entry(entry) => write_entry(entry, to.init_entry()),
+                RepairVerdict::Lacks => to.set_lacks(()),
+                RepairVerdict::CannotTell { compacted_to } => to.set_cannot_tell(compacted_to.0),
+            }
         }
         PeerMessage::SnapshotRequest { covers, snapshot, offset } => {
-            let to = to.init_snapshot_request();
-            repair_messages::write_snapshot_request(*covers, *snapshot, *offset, to);
+            let mut to = to.init_snapshot_request();
+            to.set_covers(covers.0);
+            to.set_snapshot(snapshot.map_or(0, |index| index.0));
+            to.set_offset(*offset);
         }
         PeerMessage::SnapshotReply { index, term, offset, chunk } => {
-            let to = to.init_snapshot_reply();
-            repair_messages::write_snapshot_reply((*index, *term), *offset, chunk, to);
+            let mut to = to.init_snapshot_reply();
+            to.set_index(index.0);
+            to.set_term(term.0);
+            to.set_offset(*offset);
+            to.set_data(&chunk.data);
+            to.set_done(chunk.done);
         }
     }
 }

@@ -1,7 +1,6 @@
 //! Errors that keep a standalone node from starting, or stop it.
 
 use std::io;
-use std::path::PathBuf;
 
 use crate::{EXIT_CONFIGURATION, NodeError};
 use kvraft_node_files::DataError;
@@ -16,8 +15,8 @@ pub enum HostError {
     /// Another start may succeed once the machine has finished booting.
     #[error("{0}")]
     NotYet(String),
-    #[error("cannot {what} {}: {source}", path.display())]
-    File { what: &'static str, path: PathBuf, source: io::Error },
+    #[error(transparent)]
+    Data(#[from] DataError),
     #[error(transparent)]
     Node(#[from] NodeError),
 }
@@ -26,18 +25,9 @@ impl HostError {
     /// Returns the exit code of the process.
     pub fn exit_code(&self) -> u8 {
         match self {
-            HostError::Refused(_) => EXIT_CONFIGURATION,
-            HostError::NotYet(_) | HostError::File { .. } => 1,
+            HostError::Refused(_) | HostError::Data(DataError::Refused(_)) => EXIT_CONFIGURATION,
+            HostError::NotYet(_) | HostError::Data(DataError::File { .. }) => 1,
             HostError::Node(error) => error.exit_code(),
-        }
-    }
-}
-
-impl From<DataError> for HostError {
-    fn from(error: DataError) -> HostError {
-        match error {
-            DataError::Refused(why) => HostError::Refused(why),
-            DataError::File { what, path, source } => HostError::File { what, path, source },
         }
     }
 }
