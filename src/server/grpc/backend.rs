@@ -125,9 +125,6 @@ pub struct Identity {
     pub url: String,
 }
 
-/// Factory that creates a backend for each connection, which gives each its own share of the node.
-pub type Backends = Rc<dyn Fn() -> Rc<dyn Backend>>;
-
 /// Open snapshot file. It remains complete even when a newer snapshot replaces it.
 #[derive(Clone, Debug)]
 pub struct SnapshotBytes {

@@ -14,6 +14,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::sync::oneshot;
 
 use super::admission::AdmissionControl;
+use super::call_metrics::CallMetrics;
 use kvraft_net::pacer::Pacer;
 use kvraft_net::stall_timer::StallTimer;
 
@@ -32,6 +33,8 @@ pub struct ClientSocket<S> {
     reading: Direction,
     writing: Direction,
     stall_timer: StallTimer,
+    /// Counts the bytes, if the client uses gRPC.
+    metrics: Option<CallMetrics>,
 }
 
 struct Direction {
@@ -42,7 +45,12 @@ struct Direction {
 }
 
 impl<S> ClientSocket<S> {
-    pub fn new(socket: S, admission: &AdmissionControl, stall: Duration) -> ClientSocket<S> {
+    pub fn new(
+        socket: S,
+        admission: &AdmissionControl,
+        stall: Duration,
+        metrics: Option<CallMetrics>,
+    ) -> ClientSocket<S> {
         let direction = || Direction { moved: 0, since: Instant::now(), turn: None };
         ClientSocket {
             socket,
@@ -50,6 +58,7 @@ impl<S> ClientSocket<S> {
             reading: direction(),
             writing: direction(),
             stall_timer: StallTimer::new(Arc::clone(&admission.budget), stall),
+            metrics,
         }
     }
 
@@ -100,7 +109,9 @@ impl<S: AsyncRead + Unpin> AsyncRead for ClientSocket<S> {
         let before = into.filled().len();
         let mut limited = (&mut this.socket).take(MAX_READ_BYTES as u64);
         ready!(Pin::new(&mut limited).poll_read(cx, into))?;
-        this.reading.record(into.filled().len() - before);
+        let count = into.filled().len() - before;
+        this.reading.record(count);
+        this.metrics.iter().for_each(|metrics| metrics.count_received(count as u64));
         Poll::Ready(Ok(()))
     }
 }
@@ -116,6 +127,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for ClientSocket<S> {
         let written = Pin::new(&mut this.socket).poll_write(cx, bytes);
         let count = ready!(this.unless_stalled(cx, written))?;
         this.writing.record(count);
+        this.metrics.iter().for_each(|metrics| metrics.count_sent(count as u64));
         Poll::Ready(Ok(count))
     }
 

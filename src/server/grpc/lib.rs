@@ -29,7 +29,6 @@ mod admission;
 mod applied;
 mod auth;
 pub mod backend;
-mod byte_counter;
 pub(crate) mod call;
 mod call_metrics;
 mod client_socket;
@@ -70,7 +69,7 @@ pub mod watch;
 mod write_batcher;
 
 pub use backend::SnapshotBytes;
-pub use backend::{Backend, Backends, Identity};
+pub use backend::{Backend, Identity};
 pub use call::TIMEOUT as CALL_TIMEOUT;
 pub use call_metrics::CallMetrics;
 pub use gateway::MetricsPage;

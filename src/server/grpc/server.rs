@@ -26,8 +26,7 @@ use tokio::sync::watch;
 use tonic::body::Body;
 
 use super::admission::AdmissionControl;
-use super::backend::{BackendReplica, Backends};
-use super::byte_counter::CountedStream;
+use super::backend::{Backend, BackendReplica};
 use super::call::caller_timeout;
 use super::call_metrics::CallMetrics;
 use super::client_socket::ClientSocket;
@@ -116,18 +115,21 @@ pub type NativeServer = Rc<dyn Fn(Vec<u8>, MaybeTlsStream) -> LocalBoxFuture<'st
 /// Server of etcd's API, on any number of sockets. Its limits apply to all of them together.
 pub struct Server {
     limits: GrpcLimits,
-    backends: Backends,
+    backend: Rc<dyn Backend>,
     admission: Arc<AdmissionControl>,
     metrics: RenderMetrics,
     call_metrics: Rc<CallMetrics>,
     startup_grace: Rc<StartupGrace>,
     offloader: Rc<QueryOffloader>,
-    policy: OriginPolicy,
-    metrics_token: MetricsToken,
-    acceptor: Rc<Acceptor>,
-    access: Rc<ThreadAccess>,
-    native: Option<NativeServer>,
-    gateway_errors: GatewayErrors,
+    /// Origins and host names that the gateway accepts besides its own.
+    pub policy: OriginPolicy,
+    pub metrics_token: MetricsToken,
+    pub acceptor: Rc<Acceptor>,
+    /// Tokens, limits and audit log of the node. The rights of users apply without them too.
+    pub access: Rc<ThreadAccess>,
+    /// Takes the connections of the native protocol, so that clients need only one port.
+    pub native: Option<NativeServer>,
+    pub gateway_errors: GatewayErrors,
     connections: Rc<Connections>,
     /// Has a receiver for each connection that uses etcd's API.
     clients: watch::Sender<()>,
@@ -137,7 +139,7 @@ impl Server {
     pub fn new(
         limits: GrpcLimits,
         budget: Arc<MemoryBudget>,
-        backends: Backends,
+        backend: Rc<dyn Backend>,
         metrics: MetricsPage,
         call_metrics: Rc<CallMetrics>,
     ) -> Server {
@@ -145,7 +147,7 @@ impl Server {
         Server {
             connections: Connections::new(limits.connections, limits.idle),
             limits,
-            backends,
+            backend,
             admission: AdmissionControl::new(budget),
             metrics: Rc::new(move || ready(metrics()).boxed_local()),
             call_metrics,
@@ -159,36 +161,6 @@ impl Server {
             gateway_errors: GatewayErrors::default(),
             clients: watch::Sender::default(),
         }
-    }
-
-    /// Chooses the form of the errors that the gateway sends.
-    pub fn with_gateway_errors(self, gateway_errors: GatewayErrors) -> Server {
-        Server { gateway_errors, ..self }
-    }
-
-    /// Makes [`Server::serve`] also accept the origins and host names in `policy`.
-    pub fn with_policy(self, policy: OriginPolicy) -> Server {
-        Server { policy, ..self }
-    }
-
-    /// Makes [`Server::serve`] pass its connections through `acceptor`.
-    pub fn with_tls(self, acceptor: Rc<Acceptor>) -> Server {
-        Server { acceptor, ..self }
-    }
-
-    /// Requires a token for `/metrics`.
-    pub fn with_metrics_token(self, metrics_token: MetricsToken) -> Server {
-        Server { metrics_token, ..self }
-    }
-
-    /// Uses the node's tokens, limits and audit log. The rights of users apply in any case.
-    pub fn with_access(self, access: Rc<ThreadAccess>) -> Server {
-        Server { access, ..self }
-    }
-
-    /// Passes connections of the native protocol to `native`, so that clients need only one port.
-    pub fn with_native(self, native: NativeServer) -> Server {
-        Server { native: Some(native), ..self }
     }
 
     async fn serve_stream(&self, mut stream: MaybeTlsStream, connection: Rc<Connection>) {
@@ -212,7 +184,8 @@ impl Server {
         let (reader, writer) = tokio::io::split(stream);
         let reader = Cursor::new(preface).chain(reader);
         let socket = tokio::io::join(reader, writer);
-        let socket = ClientSocket::new(socket, &self.admission, self.limits.stall);
+        let metrics = is_http2.then(|| CallMetrics::clone(&self.call_metrics));
+        let socket = ClientSocket::new(socket, &self.admission, self.limits.stall, metrics);
         match is_http2 {
             true => self.http2(socket, remote, &connection).await,
             false => self.http1(socket, scheme, remote, &connection).await,
@@ -221,7 +194,7 @@ impl Server {
 
     /// Creates the routes of one connection.
     fn routes(&self, api: &'static str, remote: Remote) -> Rc<Routes> {
-        let backend = (self.backends)();
+        let backend = Rc::clone(&self.backend);
         Rc::new(Routes {
             access: ConnectionAccess::new(
                 Rc::clone(&self.access),
@@ -242,7 +215,6 @@ impl Server {
         remote: Remote,
         connection: &Rc<Connection>,
     ) {
-        let stream = CountedStream { socket: stream, metrics: Rc::clone(&self.call_metrics) };
         let stream = WriteBatcher::new(FrameFilter::new(stream));
         let (routes, stall_detector) =
             (self.routes("grpc", remote), Rc::new(StallDetector::default()));

@@ -15,11 +15,10 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use tokio::sync::Semaphore;
 
-use super::audited_control::ControlServices;
 use super::client_metrics::{ClientMetrics, RequestKind};
+use super::control_server::{ACCESS_TIMEOUT, ControlServer, ControlServices, Operator, denied};
 use super::faults::Faults;
 use super::in_flight::{ConnectionShare, InFlightRequests, is_freeing, refused};
-use super::remote_control::{ACCESS_TIMEOUT, RemoteControl, denied};
 use kvraft_access::{Access, AccessError, Action, ConnectionAccess, ThreadAccess};
 use kvraft_codec::CodecError;
 use kvraft_consensus::Lie;
@@ -47,8 +46,7 @@ pub type HelloSource = Rc<dyn Fn() -> Hello>;
 /// Parts of the node that all connections share.
 pub struct ClientServices {
     pub in_flight: Rc<InFlightRequests>,
-    /// Without it, all reads run on the node's thread, and only anonymous ones are possible.
-    pub state_reader: Option<StateReader>,
+    pub state_reader: StateReader,
     pub state: Rc<dyn Source>,
     pub access: Rc<ThreadAccess>,
     pub greeting: HelloSource,
@@ -56,7 +54,7 @@ pub struct ClientServices {
     /// True if nodes of this cluster may lie.
     pub is_byzantine: bool,
     /// Injected faults, which may make this node lie to its clients.
-    pub faults: Option<Rc<Faults>>,
+    pub faults: Rc<Faults>,
     /// Without it, the port offers no admin requests.
     pub(crate) control: Option<Rc<ControlServices>>,
 }
@@ -147,7 +145,7 @@ impl ClientServer {
             }
         };
         let (mut response, denial) = with_denial(result);
-        if self.services.faults.as_ref().is_some_and(|faults| faults.tells(Lie::DeceiveClients)) {
+        if self.services.faults.tells(Lie::DeceiveClients) {
             response = deception::forge(response);
         }
         let (response, memory) = self.services.in_flight.reserve_response(response);
@@ -216,12 +214,12 @@ impl ClientServer {
         let version = self.access.inspect(StateMachine::version).unwrap_or(LATEST_VERSION);
         let limits = RequestLimits::of_node(version, &self.services.in_flight.budget.limits);
         let valid = Query::decode(&query).ok().filter(|query| query.validate_for(limits).is_ok());
-        let (Some(valid), Some(state_reader)) = (valid, &self.services.state_reader) else {
+        let Some(valid) = valid else {
             let request = Request::Read { query, consistency };
             let asked = self.services.in_flight.submit(&self.share, request, timeout);
             return Ok(asked.map_err(AccessError::Replica)?.await);
         };
-        state_reader.answer(access, &self.share, (valid, consistency), timeout).await
+        self.services.state_reader.answer(access, &self.share, (valid, consistency), timeout).await
     }
 }
 
@@ -308,9 +306,9 @@ impl schema::Server for ClientServer {
         let reserved = self.services.in_flight.reserve(&self.share, token.len(), || true);
         let _reserved = reserved.map_err(|busy| denied(AccessError::Replica(busy)))?;
         let access = self.access.identify(token, ACCESS_TIMEOUT).await.map_err(denied)?;
-        let control = RemoteControl { services, access };
-        control.require_login().await?;
-        results.get().set_node(capnp_rpc::new_client(control));
+        let operator = Operator::Client(access);
+        operator.require_login().await?;
+        results.get().set_node(capnp_rpc::new_client(ControlServer { services, operator }));
         Ok(())
     }
 

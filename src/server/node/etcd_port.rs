@@ -12,7 +12,7 @@ use super::in_flight::ConnectionShare;
 use super::node_parts::{AbortOnDrop, LISTEN_TIMEOUT, NodeParts, spawn};
 use super::read_batcher::ReadBatcher;
 use kvraft_config::Address;
-use kvraft_grpc::{Backends, GrpcLimits, Identity, MetricsPage, NativeServer, Server};
+use kvraft_grpc::{Backend, GrpcLimits, Identity, MetricsPage, NativeServer, Server};
 use kvraft_observe::ProbeSource;
 use kvraft_peer::WireFormat;
 use kvraft_rpc::listen_within;
@@ -39,9 +39,8 @@ impl<C: WireFormat, D: Disk + 'static> EtcdPort<'_, C, D> {
         let listener = listen_within(&Address::Tcp(address), LISTEN_TIMEOUT).await?;
         let no_tcp = || std::io::Error::other(format!("{address} is not a TCP address"));
         let listener = listener.into_tcp().ok_or_else(no_tcp)?;
-        let backends = self.backends();
-        let replica = self.replica_side(&backends);
-        let server = Rc::new(self.server(backends, replica.metrics.clone()));
+        let replica = self.replica_side();
+        let server = Rc::new(self.server(replica.backend.clone(), replica.metrics.clone()));
         let default = || default_count(self.cores(is_local));
         let count = node.config.clients.threads.map_or_else(default, usize::from);
         tracing::info!("client threads: {count}");
@@ -75,12 +74,12 @@ impl<C: WireFormat, D: Disk + 'static> EtcdPort<'_, C, D> {
         cores / in_log.max(self.node.config.join_addresses().len() + 1)
     }
 
-    fn backends(&self) -> Backends {
+    fn backend(&self) -> Rc<dyn Backend> {
         let NodeParts { config, client_url, .. } = self.node;
         let identity =
             Identity { cluster: config.cluster, node: config.node, url: client_url.clone() };
         // The server admits each call itself, so the connections need no shares of their own.
-        let backend = Rc::new(GrpcBackend {
+        Rc::new(GrpcBackend {
             in_flight: self.node.in_flight.clone(),
             share: Rc::new(ConnectionShare::prepaid()),
             reads: self.reads.clone(),
@@ -90,16 +89,15 @@ impl<C: WireFormat, D: Disk + 'static> EtcdPort<'_, C, D> {
             identity: Rc::new(identity),
             hub: self.node.hub.clone(),
             complaint: Rc::new(log_throttle()),
-        });
-        Rc::new(move || backend.clone())
+        })
     }
 
-    fn replica_side(&self, backends: &Backends) -> ReplicaSide {
+    fn replica_side(&self) -> ReplicaSide {
         let registry = self.node.registry.clone();
         let probe = self.probe.clone();
         let view = self.node.view.clone();
         ReplicaSide {
-            backend: backends(),
+            backend: self.backend(),
             in_flight: self.node.in_flight.clone(),
             share: Rc::new(ConnectionShare::prepaid()),
             reads: self.reads.clone(),
@@ -109,15 +107,17 @@ impl<C: WireFormat, D: Disk + 'static> EtcdPort<'_, C, D> {
         }
     }
 
-    fn server(&self, backends: Backends, page: MetricsPage) -> Server {
+    fn server(&self, backend: Rc<dyn Backend>, page: MetricsPage) -> Server {
         let node = self.node;
         let budget = node.in_flight.budget.clone();
-        Server::new(GrpcLimits::default(), budget, backends, page, node.calls.clone())
-            .with_gateway_errors(node.config.clients.gateway_errors)
-            .with_policy(node.security.origin_policy(&node.config))
-            .with_native(self.native.clone())
-            .with_access(node.access.clone())
-            .with_metrics_token(node.metrics_token.clone())
-            .with_tls(node.security.grpc.clone())
+        let calls = node.calls.clone();
+        let mut server = Server::new(GrpcLimits::default(), budget, backend, page, calls);
+        server.gateway_errors = node.config.clients.gateway_errors;
+        server.policy = node.security.origin_policy(&node.config);
+        server.native = Some(self.native.clone());
+        server.access = node.access.clone();
+        server.metrics_token = node.metrics_token.clone();
+        server.acceptor = node.security.grpc.clone();
+        server
     }
 }

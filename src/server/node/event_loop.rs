@@ -213,7 +213,7 @@ impl<C: WireFormat, D: Disk> EventLoop<C, D> {
         self.paths.borrow_mut().turn(began, &replica);
         self.in_flight.report_leader(leader.map(|_| replica.term()));
         drop(replica);
-        if let Some(after_turn) = self.inbox.after_turn.0.get() {
+        if let Some(after_turn) = self.inbox.after_turn.get() {
             after_turn();
         }
         self.state_changes.borrow_mut().turn(position);

@@ -13,7 +13,6 @@
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::VecDeque;
-use std::fmt;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -68,7 +67,6 @@ impl Arrivals {
 }
 
 /// Events that wait for the replica.
-#[derive(Debug)]
 pub struct Inbox<C: WireFormat> {
     arrivals: Rc<Arrivals>,
     /// One event for each [`Arrival::Other`].
@@ -77,7 +75,8 @@ pub struct Inbox<C: WireFormat> {
     emptied: Notify,
     /// Keeps the event loop from taking events.
     pub(crate) gate: Rc<Gate>,
-    pub(crate) after_turn: TurnHook,
+    /// Function that the event loop calls after each turn, before any of its replies leaves.
+    pub(crate) after_turn: OnceCell<Box<dyn Fn()>>,
 }
 
 impl<C: WireFormat> Default for Inbox<C> {
@@ -158,16 +157,6 @@ impl<C: WireFormat> Inbox<C> {
     /// True if no event waits.
     pub fn is_empty(&self) -> bool {
         self.arrivals.queue.borrow().is_empty()
-    }
-}
-
-/// Function that the event loop calls after each turn, before any of its replies leaves.
-#[derive(Default)]
-pub(crate) struct TurnHook(pub OnceCell<Box<dyn Fn()>>);
-
-impl fmt::Debug for TurnHook {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("TurnHook")
     }
 }
 

@@ -49,7 +49,6 @@ pub struct ReceivedTraffic {
 }
 
 /// Server shared by all connections of the node.
-#[derive(Debug)]
 pub struct PeerServer<C: WireFormat> {
     cluster: ClusterId,
     own: NodeId,
@@ -175,16 +174,6 @@ fn read_reply_to(batch: batch::Reader<'_>) -> Option<PeerUrls> {
     text.to_str().ok()?.parse().ok()
 }
 
-impl<C: WireFormat> schema::Server for PeerServer<C> {
-    async fn deliver(
-        self: Rc<Self>,
-        params: schema::DeliverParams,
-        _: schema::DeliverResults,
-    ) -> Result<(), capnp::Error> {
-        self.receive(params, (None, None)).await.map(drop)
-    }
-}
-
 /// Server of one connection.
 struct PeerConnection<C: WireFormat> {
     server: Rc<PeerServer<C>>,
@@ -238,10 +227,10 @@ impl<C: WireFormat> schema::Server for PeerConnection<C> {
     ) -> Result<(), capnp::Error> {
         let (server, params) = (&self.server, params.get()?);
         let (from, proof) = (NodeId(params.get_from()), <[u8; 64]>::try_from(params.get_proof()?));
-        let is_proven =
-            server.peers.borrow().keys().zip(proof.ok()).is_some_and(|(keys, proof)| {
-                keys.is_introduced((from, server.own), &self.challenge, &proof.into())
-            });
+        let keys = server.peers.borrow().options.keys.clone();
+        let is_proven = keys.zip(proof.ok()).is_some_and(|(keys, proof)| {
+            keys.is_introduced((from, server.own), &self.challenge, &proof.into())
+        });
         if !is_proven {
             let why = format!("the sender lacks the key of node {from}, or has other public keys");
             return Err(server.refuse(from, why));

@@ -34,7 +34,6 @@ use super::sender::PeerLink;
 use kvraft_chaos::link::{Class, Counters, Link, Policy, delayed_bulk, set_faults, urgent_delay};
 use kvraft_config::{Address, PeerUrls};
 use kvraft_control::LinkTraffic;
-use kvraft_discovery::peer_connector::is_local;
 use kvraft_limits::Limits;
 use kvraft_net::tls::Credentials;
 use kvraft_peer::{WireFormat, size};
@@ -44,7 +43,6 @@ use kvraft_simplex::keys::Ed25519;
 use kvraft_types::{ClusterId, Instant, NodeId, Random};
 use overtaking::Overtaking;
 use release_check::ReleaseCheck;
-use routes::RemovalCheck;
 
 pub(crate) use release_check::allows_old_releases;
 
@@ -104,119 +102,75 @@ impl<C: WireFormat> Drop for Peer<C> {
     }
 }
 
+/// Settings of all links of a node.
+pub(crate) struct LinkOptions {
+    /// Address at which this node listens. If no other machine can reach it, the links stay on this
+    /// machine.
+    pub own_address: Address,
+    /// Addresses of nodes that are missing from the configuration.
+    pub join_addresses: BTreeMap<NodeId, Address>,
+    /// Delivery times by peer.
+    pub delivery: HistogramVec,
+    /// Additional delay of each message in slow motion.
+    pub delay: Duration,
+    pub limits: Limits,
+    /// Credentials for connections to TCP addresses, if they use TLS.
+    pub tls: Option<Credentials>,
+    /// Keys for the signed introduction with which each connection begins, if peers may lie.
+    pub keys: Option<Rc<Ed25519>>,
+    /// Set for a standalone node, which recognises its peers by their hosts.
+    pub hosts: Option<Rc<KnownHosts>>,
+    /// Wakes the event loop when a peer seems to have exited.
+    pub notifier: Arc<Notify>,
+}
+
 /// All peers of this node, and the links to them.
-#[derive(Debug)]
 pub struct Peers<C: WireFormat> {
     cluster: ClusterId,
     pub(crate) own: NodeId,
+    pub(crate) options: LinkOptions,
     /// Source of randomness for the links' faults.
     random: Random,
     peers: BTreeMap<NodeId, Peer<C>>,
     addresses: AddressBook<PeerUrls>,
-    is_removed: RemovalCheck,
+    /// Tells whether this node has applied the removal of another, and so stops answering it.
+    pub(crate) is_removed: Box<dyn Fn(NodeId) -> bool>,
     /// Address that this node announces. A node without a log has none, and only answers.
     own_urls: Option<PeerUrls>,
-    listen_address: Option<PeerUrls>,
-    /// Addresses of nodes that are missing from the configuration.
-    join_addresses: BTreeMap<NodeId, Address>,
     /// Injected faults on the link to each node, including nodes that are not peers yet.
     policies: BTreeMap<NodeId, Vec<Policy>>,
     /// Number of messages to nodes that are not members or have no address.
     unroutable: u64,
-    delivery: HistogramVec,
-    /// Additional delay of each message in slow motion.
-    delay: Duration,
-    limits: Limits,
-    local_only: bool,
-    tls: Option<Credentials>,
-    keys: Option<Rc<Ed25519>>,
-    /// Set for a standalone node.
-    hosts: Option<Rc<KnownHosts>>,
     /// Time of the last call of [`Peers::release`].
     now: Instant,
-    /// Wakes the event loop.
-    notifier: Arc<Notify>,
 }
 
 impl<C: WireFormat> Peers<C> {
-    /// Creates an empty set of peers. `random` drives the links' faults. `join_addresses` contains
-    /// the addresses of nodes that are missing from the configuration. `delivery` records the
-    /// delivery times by peer.
-    pub fn new(
+    /// Creates an empty set of peers.
+    pub(crate) fn new(
         cluster: ClusterId,
         own: NodeId,
         random: Random,
-        join_addresses: BTreeMap<NodeId, Address>,
-        delivery: HistogramVec,
-    ) -> Peers<C> {
-        let (peers, policies, delay) = (BTreeMap::new(), BTreeMap::new(), Duration::ZERO);
+        options: LinkOptions,
+    ) -> Self {
         Peers {
             cluster,
             own,
+            options,
             random,
-            peers,
+            peers: BTreeMap::new(),
             addresses: AddressBook::default(),
-            is_removed: RemovalCheck(Box::new(|_| false)),
+            is_removed: Box::new(|_| false),
             own_urls: None,
-            listen_address: None,
-            join_addresses,
-            policies,
+            policies: BTreeMap::new(),
             unroutable: 0,
-            delivery,
-            delay,
-            limits: Limits::DEFAULT,
-            local_only: false,
-            tls: None,
-            keys: None,
-            hosts: None,
             now: Instant::default(),
-            notifier: Arc::default(),
         }
-    }
-
-    /// Delays every message by `delay` in addition to its normal delivery time, for slow motion.
-    pub fn with_delay(self, delay: Duration) -> Peers<C> {
-        Peers { delay, ..self }
-    }
-
-    pub(crate) fn with_limits(self, limits: Limits) -> Peers<C> {
-        Peers { limits, ..self }
-    }
-
-    /// Restricts connections to this machine if no other machine can reach `own_address`.
-    pub fn with_own_address(self, own_address: &Address) -> Peers<C> {
-        let is_wildcard = matches!(own_address, Address::Tcp(at) if at.ip().is_unspecified());
-        let listen_address = (!is_wildcard).then(|| own_address.clone().into());
-        Peers { local_only: is_local(own_address), listen_address, ..self }
-    }
-
-    /// Connects to TCP addresses with TLS if there are credentials.
-    pub fn with_tls(self, tls: Option<Credentials>) -> Peers<C> {
-        Peers { tls, ..self }
-    }
-
-    /// Begins each connection with a signed introduction if there are keys.
-    pub fn with_keys(self, keys: Option<Rc<Ed25519>>) -> Peers<C> {
-        Peers { keys, ..self }
-    }
-
-    /// Recognises peers by their hosts, as a standalone node does, if there are `hosts`.
-    pub(crate) fn with_hosts(self, hosts: Option<Rc<KnownHosts>>) -> Peers<C> {
-        Peers { hosts, ..self }
-    }
-
-    /// Signals `notifier` when a peer seems to have exited.
-    pub(crate) fn with_notifier(self, notifier: Arc<Notify>) -> Peers<C> {
-        Peers { notifier, ..self }
     }
 
     /// Returns the peers that seem to have exited since the last call.
     pub(crate) fn take_exited(&self) -> impl Iterator<Item = NodeId> {
         self.links().filter(|(_, link)| link.has_exited.take()).map(|(id, _)| id)
-    }
-
-    pub(crate) fn keys(&self) -> Option<Rc<Ed25519>> {
-        self.keys.clone()
     }
 
     /// Passes a message to the link to `to`.
@@ -291,7 +245,7 @@ impl<C: WireFormat> Peers<C> {
     /// Returns the time that an urgent message to each member takes now, apart from slow motion.
     pub(crate) fn latencies(&self, now: Instant) -> impl Iterator<Item = (NodeId, Duration)> {
         self.current().map(move |(id, peer)| {
-            let measured = peer.link.urgent_latency().saturating_sub(self.delay);
+            let measured = peer.link.urgent_latency().saturating_sub(self.options.delay);
             (*id, measured.max(urgent_delay(&peer.faults, now)))
         })
     }
@@ -309,7 +263,8 @@ impl<C: WireFormat> Peers<C> {
     /// Returns the traffic to each peer.
     pub fn traffic(&self) -> Vec<LinkTraffic> {
         let traffic = |(id, peer): (&NodeId, &Peer<C>)| {
-            let (link, delivery) = (&peer.link, self.delivery.with_label_values(&[id.to_string()]));
+            let link = &peer.link;
+            let delivery = self.options.delivery.with_label_values(&[id.to_string()]);
             LinkTraffic {
                 peer: *id,
                 connected: link.connected.get(),

@@ -21,7 +21,6 @@
 //! The budget of memory limits the number of waiting reads.
 
 use std::cell::RefCell;
-use std::fmt;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -44,16 +43,9 @@ pub struct ReadBatcher {
     notify: Notify,
 }
 
-#[derive(Debug)]
 struct WaitingRead {
     timeout: Duration,
     answer: oneshot::Sender<Confirmation>,
-}
-
-impl fmt::Debug for ReadBatcher {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ReadBatcher").field("waiting", &self.waiting).finish_non_exhaustive()
-    }
 }
 
 impl ReadBatcher {

@@ -25,7 +25,7 @@ use super::metrics::NodeMetrics;
 use super::node_parts::{NodeParts, spawn};
 use super::panic_report::first_panic;
 use super::peer_server::PeerServer;
-use super::peers::Peers;
+use super::peers::{LinkOptions, Peers};
 use super::recorder::{self, Recorder};
 use super::servers::serve;
 use super::shutdown::Shutdown;
@@ -238,16 +238,18 @@ fn open<C: WireFormat>(
     registry.register(calls.durations())?;
     let metrics = NodeMetrics::new(&registry)?;
     metrics.found_corrupt(report.damaged.len());
-    let (addresses, delivery) = (config.join_addresses(), metrics.delivery.clone());
-    let delay = Duration::from_millis(config.link_delay_millis);
-    let peers = Peers::new(config.cluster, config.node, random, addresses, delivery)
-        .with_notifier(inbox.notifier().clone())
-        .with_delay(delay)
-        .with_limits(budget.limits)
-        .with_own_address(&config.peer)
-        .with_tls(security.outgoing())
-        .with_hosts(host.map(|host| host.peers.clone()))
-        .with_keys(keys.map(|keys| Rc::new(keys.scheme)));
+    let links = LinkOptions {
+        own_address: config.peer.clone(),
+        join_addresses: config.join_addresses(),
+        delivery: metrics.delivery.clone(),
+        delay: Duration::from_millis(config.link_delay_millis),
+        limits: budget.limits,
+        tls: security.outgoing(),
+        keys: keys.map(|keys| Rc::new(keys.scheme)),
+        hosts: host.map(|host| host.peers.clone()),
+        notifier: inbox.notifier().clone(),
+    };
+    let peers = Peers::new(config.cluster, config.node, random, links);
     let peers = Rc::new(RefCell::new(peers));
     let faults = Faults::new(table, peers.clone(), clock.clone(), injector, inbox.clone());
     let peer_server = PeerServer::new(config.cluster, config.node, inbox.clone(), peers.clone());

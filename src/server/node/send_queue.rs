@@ -25,7 +25,6 @@ use std::time::Instant;
 
 use kvraft_chaos::link::Class;
 use kvraft_consensus::MessageSummary;
-use kvraft_limits::Limits;
 use kvraft_peer::{self as peer_messages, WireFormat};
 use kvraft_replica::PeerMessage;
 use kvraft_replica::transport::may_overtake;
@@ -35,12 +34,6 @@ use kvraft_replica::transport::may_overtake;
 pub struct SendQueueLimits {
     pub messages: usize,
     pub bytes: usize,
-}
-
-impl Default for SendQueueLimits {
-    fn default() -> SendQueueLimits {
-        SendQueueLimits { messages: 4096, bytes: Limits::DEFAULT.peer_queue_bytes }
-    }
 }
 
 /// Limits for the messages taken at once.
@@ -121,12 +114,6 @@ fn is_urgent<C: WireFormat>(QueuedMessage { size, message, .. }: &QueuedMessage<
         | PeerMessage::SnapshotReply { .. }
         | PeerMessage::RepairRequest { .. }
         | PeerMessage::RepairReply { .. } => false,
-    }
-}
-
-impl<C: WireFormat> Default for SendQueue<C> {
-    fn default() -> SendQueue<C> {
-        SendQueue::with_limits(SendQueueLimits::default())
     }
 }
 

@@ -101,7 +101,7 @@ pub struct PeerLink<C: WireFormat> {
     /// True if the peer seems to have exited, until the event loop has noticed that.
     pub(crate) has_exited: Cell<bool>,
     /// Wakes the event loop.
-    pub(crate) notifier: Arc<Notify>,
+    notifier: Arc<Notify>,
     /// Address of this node, for a peer whose log lacks it.
     pub(crate) reply_to: RefCell<Option<PeerUrls>>,
     /// Latest delivery of a batch that had only urgent messages.
@@ -111,7 +111,7 @@ pub struct PeerLink<C: WireFormat> {
     pub sent_bytes: Cell<u64>,
     pub failures: Cell<u64>,
     /// Time in seconds from a message being ready until the peer has accepted it.
-    delivery: Option<Histogram>,
+    delivery: Histogram,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -120,42 +120,23 @@ struct Delivery {
     latency: Duration,
 }
 
-impl<C: WireFormat> Default for PeerLink<C> {
-    fn default() -> PeerLink<C> {
-        PeerLink::with_queue(SendQueue::default())
-    }
-}
-
 impl<C: WireFormat> PeerLink<C> {
-    /// Creates a link with the given queue.
-    pub fn with_queue(queue: SendQueue<C>) -> PeerLink<C> {
+    pub fn new(limits: SendQueueLimits, delivery: Histogram, notifier: Arc<Notify>) -> PeerLink<C> {
         PeerLink {
-            queue: RefCell::new(queue),
+            queue: RefCell::new(SendQueue::with_limits(limits)),
             bulk_in_flight: Cell::new(0),
             filled: Notify::new(),
             reconnect: Notify::new(),
             has_exited: Cell::new(false),
-            notifier: Arc::default(),
+            notifier,
             reply_to: RefCell::new(None),
             urgent_delivery: Cell::new(None),
             connected: Cell::new(false),
             sent_messages: Cell::new(0),
             sent_bytes: Cell::new(0),
             failures: Cell::new(0),
-            delivery: None,
+            delivery,
         }
-    }
-
-    /// Creates a link that records its delivery times in `delivery`.
-    pub fn measured_by(delivery: Histogram) -> PeerLink<C> {
-        PeerLink { delivery: Some(delivery), ..PeerLink::default() }
-    }
-
-    pub(crate) fn within(self, limits: &kvraft_limits::Limits) -> PeerLink<C> {
-        // One turn can answer every request.
-        let limits =
-            SendQueueLimits { messages: 2 * limits.requests, bytes: limits.peer_queue_bytes };
-        PeerLink { queue: RefCell::new(SendQueue::with_limits(limits)), ..self }
     }
 
     /// Adds a message to the queue.
@@ -381,9 +362,9 @@ impl<'s, C: WireFormat> PeerConnection<'s, C> {
         self.bytes_in_flight -= bytes;
         self.large_forwards -= large_forwards;
         link.bulk_in_flight.update(|count| count - bulk_messages);
-        if let (Some(since), Some(delivery)) = (since, &link.delivery) {
+        if let Some(since) = since {
             let latency = since.elapsed().saturating_sub(delay);
-            delivery.observe(latency.as_secs_f64());
+            link.delivery.observe(latency.as_secs_f64());
             // A message that later ones have overtaken says nothing about the link.
             if bulk_messages == 0 && link.urgent_delivery.get().is_none_or(|it| it.since < since) {
                 link.urgent_delivery.set(Some(Delivery { since, latency }));

@@ -8,12 +8,11 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 
 use super::admin_metrics::AdminMetrics;
-use super::audited_control::{AuditedControl, ControlServices};
 use super::client_metrics::ClientMetrics;
 use super::client_probe::ClientProbe;
 use super::client_server::{ClientServer, ClientServices, StateReader};
 use super::condition::ConditionMonitor;
-use super::control_server::ControlServer;
+use super::control_server::{ControlServer, ControlServices, Operator};
 use super::etcd_port::EtcdPort;
 use super::grpc_backend::ServedState;
 use super::hosting::{HostServices, ReadinessCheck};
@@ -53,7 +52,7 @@ pub async fn serve<C: WireFormat, D: Disk + 'static>(
     // A strong reference would keep the replica and its disk open for as long as any link.
     let replica = Rc::downgrade(&node.view.replica);
     let is_removed = move |id| replica.upgrade().is_some_and(|it| has_removed(&it.borrow(), id));
-    node.peers.borrow_mut().set_removal_check(is_removed);
+    node.peers.borrow_mut().is_removed = Box::new(is_removed);
     let peer_server = node.peer_server.clone();
     let mut peer = bind_peers(&node.config, &node.security).await?;
     if is_of_local_cluster(&node.config, host.is_some()) {
@@ -86,13 +85,13 @@ pub async fn serve<C: WireFormat, D: Disk + 'static>(
     let view = node.view.clone();
     let services = Rc::new(ClientServices {
         in_flight: node.in_flight.clone(),
-        state_reader: Some(StateReader::new(node.in_flight.clone(), reads.clone())),
+        state_reader: StateReader::new(node.in_flight.clone(), reads.clone()),
         state: Rc::new(ServedState(node.view.clone())),
         access: node.access.clone(),
         greeting: Rc::new(move || view.hello()),
         metrics: metrics.clone(),
         is_byzantine: node.config.consensus.capabilities().signatures,
-        faults: Some(node.faults.clone()),
+        faults: node.faults.clone(),
         control: node.config.consensus.capabilities().stable_leader.then(|| control.clone()),
     });
     let mut operators =
@@ -149,8 +148,8 @@ pub async fn serve<C: WireFormat, D: Disk + 'static>(
     let http = serve_http(&node.config, &node.security, token, registry, probe, routes).await?;
     // Last, because the supervisor takes an answer there as proof that the node has started.
     servers.push(spawn(operators.run(move |remote| {
-        let access = services.access_of("control", remote, Rc::default());
-        AuditedControl { services: control.clone(), access }.into_capability()
+        let operator = Operator::Owner(services.access_of("control", remote, Rc::default()));
+        ControlServer { services: control.clone(), operator }.into_capability()
     })));
     Ok((servers, http))
 }
@@ -163,28 +162,26 @@ fn control_services<C: WireFormat, D: Disk + 'static>(
 ) -> Result<ControlServices, NodeError> {
     let (view, peers, node_metrics) = (node.view.clone(), node.peers.clone(), node.metrics.clone());
     let (directory, readiness) = (&node.config.directory, host.map(|it| it.readiness.clone()));
-    let server = ControlServer {
-        status: Box::new(move || {
-            let (commits, commit_micros) = node_metrics.commits();
-            let served = ServedRequests { commits, commit_micros, ..clients.served() };
-            let mut status = view.node_status(peers.borrow().traffic(), served);
-            status.ready &= readiness.as_ref().is_none_or(|check| check().is_ok());
-            status
-        }),
-        stop: node.stop.clone(),
-        operators: node.operators.clone(),
-        faults: node.faults.clone(),
-        metrics: AdminMetrics::new(&node.registry)?,
-        directory: directory.clone(),
-    };
+    let status = Box::new(move || {
+        let (commits, commit_micros) = node_metrics.commits();
+        let served = ServedRequests { commits, commit_micros, ..clients.served() };
+        let mut status = view.node_status(peers.borrow().traffic(), served);
+        status.ready &= readiness.as_ref().is_none_or(|check| check().is_ok());
+        status.condition = Some(condition.condition(&status));
+        status
+    });
     let (view, inbox, peers) = (node.view.clone(), node.inbox.clone(), node.peers.clone());
     let config = node.config.clone();
     Ok(ControlServices {
+        status,
+        members: Box::new(move || view.members()),
+        stop: node.stop.clone(),
+        operators: node.operators.clone(),
+        metrics: AdminMetrics::new(&node.registry)?,
+        directory: directory.clone(),
         gate: inbox.gate.clone(),
         save_messages: Rc::new(move || hold::save_messages(&config, &inbox, &peers.borrow())),
-        server: Rc::new(server),
-        condition: Box::new(move |status| condition.condition(status)),
-        members: Box::new(move || view.members()),
+        faults: node.faults.clone(),
         saved_faults: host
             .map(|_| SavedFaults { directory: directory.clone(), faults: node.faults.clone() }),
     })

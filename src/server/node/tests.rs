@@ -8,7 +8,7 @@ use bytes::Bytes;
 use tokio::task::JoinHandle;
 
 use super::metrics::NodeMetrics;
-use super::send_queue::{QueuedMessage, SendQueue, SendQueueLimits};
+use super::send_queue::{QueuedMessage, SendQueueLimits};
 use super::sender::PeerSender;
 use kvraft_chaos::link::Policy;
 use kvraft_config::{Address, PeerUrls};
@@ -101,8 +101,7 @@ async fn until(mut condition: impl FnMut() -> bool) {
 fn a_peer_that_never_reads_costs_no_more_than_the_bound() {
     local(async {
         let fixture = fixture();
-        let limits = SendQueueLimits { messages: 1000, bytes: 1 << 20 };
-        let link = Rc::new(PeerLink::with_queue(SendQueue::with_limits(limits)));
+        let link = link();
         let sender = PeerSender {
             link: link.clone(),
             cluster: CLUSTER,
@@ -142,7 +141,7 @@ fn a_peer_that_never_reads_costs_no_more_than_the_bound() {
 fn queued_messages_are_delivered_in_order() {
     local(async {
         let fixture = fixture();
-        let link = Rc::new(PeerLink::default());
+        let link = link();
         (1..=500).for_each(|term| link.push(QueuedMessage::<Raft>::from(vote(term))));
         let sender = PeerSender {
             link: link.clone(),
@@ -166,7 +165,7 @@ fn queued_messages_are_delivered_in_order() {
 fn a_connection_begins_with_an_empty_batch() {
     local(async {
         let fixture = fixture();
-        let link = Rc::new(PeerLink::default());
+        let link = link();
         let urls = fixture.address.clone().into();
         let sender = PeerSender {
             link: link.clone(),
@@ -219,10 +218,28 @@ fn a_peer_is_reached_at_the_first_url_that_works() {
     });
 }
 
+fn delivery() -> prometheus::HistogramVec {
+    NodeMetrics::new(&Registry::new("kvtest").unwrap()).unwrap().delivery
+}
+
+fn link() -> Rc<PeerLink> {
+    let limits = SendQueueLimits { messages: 1000, bytes: 1 << 20 };
+    Rc::new(PeerLink::new(limits, delivery().with_label_values(&["2"]), Default::default()))
+}
+
 fn peers(join_addresses: BTreeMap<NodeId, Address>) -> Peers {
-    let registry = Registry::new("kvtest").unwrap();
-    let delivery = NodeMetrics::new(&registry).unwrap().delivery;
-    Peers::new(CLUSTER, US, Random::from_seed(1), join_addresses, delivery)
+    let options = super::peers::LinkOptions {
+        own_address: Address::Tcp((std::net::Ipv4Addr::UNSPECIFIED, 1).into()),
+        join_addresses,
+        delivery: delivery(),
+        delay: Duration::ZERO,
+        limits: kvraft_limits::Limits::DEFAULT,
+        tls: None,
+        keys: None,
+        hosts: None,
+        notifier: Default::default(),
+    };
+    Peers::new(CLUSTER, US, Random::from_seed(1), options)
 }
 
 #[test]
@@ -344,7 +361,7 @@ fn an_unknown_node_is_answered_at_its_announced_address_until_it_is_removed() {
         let (fixture, mut peers) = (fixture(), peers(BTreeMap::new()));
         let is_removed = Rc::new(std::cell::Cell::new(false));
         let check = is_removed.clone();
-        peers.set_removal_check(move |_| check.get());
+        peers.is_removed = Box::new(move |_| check.get());
         peers.announce(THEM, fixture.address.clone().into(), None);
         let peer = Rc::new(Peer::default());
         peers.send(Instant::default(), THEM, vote(1));

@@ -398,7 +398,7 @@ async fn listen(limits: GrpcLimits) -> SocketAddr {
     let server = Server::new(
         limits,
         kvraft_net::memory_budget::MemoryBudget::new(1 << 30),
-        Rc::new(|| stub_backend::node(None)),
+        stub_backend::node(None),
         metrics,
         Rc::new(CallMetrics::new()),
     );

@@ -52,10 +52,10 @@ impl TestServer {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let metrics: MetricsPage = Rc::new(|| Response::new(Full::default()));
-        let backends: Backends = Rc::new(|| stub_backend::with_answers(found));
+        let backend = stub_backend::with_answers(found);
         let budget = MemoryBudget::within(of_node);
         let calls = Rc::new(CallMetrics::new());
-        let server = Rc::new(Server::new(limits, budget, backends, metrics, calls));
+        let server = Rc::new(Server::new(limits, budget, backend, metrics, calls));
         tokio::task::spawn_local(Rc::clone(&server).serve(listener));
         TestServer { server, address }
     }

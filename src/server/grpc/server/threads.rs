@@ -9,7 +9,7 @@ use std::rc::Rc;
 use tokio::net::TcpStream;
 
 use super::{NativeServer, Server};
-use crate::backend::Backends;
+use crate::backend::Backend;
 use crate::call_metrics::CallMetrics;
 use crate::gateway::RenderMetrics;
 use crate::query_offload::QueryOffloader;
@@ -19,7 +19,7 @@ use kvraft_net::connection_limit::{Connection, Connections};
 
 /// Parts of a server through which its thread reaches the node.
 pub struct ThreadParts {
-    pub backends: Backends,
+    pub backend: Rc<dyn Backend>,
     pub metrics: RenderMetrics,
     pub native: NativeServer,
     pub may_serve: Box<dyn Fn() -> bool>,
@@ -45,9 +45,9 @@ impl Server {
         let policy = self.policy.clone();
         let metrics_token = self.metrics_token.clone();
         let clients = self.clients.clone();
-        move |ThreadParts { backends, metrics, native, may_serve }| Server {
+        move |ThreadParts { backend, metrics, native, may_serve }| Server {
             limits,
-            backends,
+            backend,
             admission,
             metrics,
             call_metrics: Rc::new(call_metrics),

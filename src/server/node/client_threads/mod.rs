@@ -153,7 +153,7 @@ fn publish_copies<C: WireFormat, D: Disk + 'static>(
             ReplicaCopy::of(&replica.borrow(), in_flight.is_closed()).publish(&published);
         }
     };
-    node.inbox.after_turn.0.get_or_init(|| Box::new(publish));
+    node.inbox.after_turn.get_or_init(|| Box::new(publish));
     copies
 }
 

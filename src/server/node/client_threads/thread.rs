@@ -93,12 +93,11 @@ fn stop_preempting() {
 }
 
 fn server_parts(backend: &Rc<ThreadBackend>) -> ThreadParts {
-    let backend = Rc::clone(backend);
     let copy = Rc::clone(&backend.reads.copy);
     let for_metrics = backend.reads.link.clone();
     let for_native = backend.reads.link.clone();
     ThreadParts {
-        backends: Rc::new(move || backend.clone()),
+        backend: backend.clone(),
         may_serve: Box::new(move || copy.get().may_serve),
         metrics: Rc::new(move || for_metrics.call(|replica| ready((replica.metrics)()))),
         native: Rc::new(move |preface, mut stream| {

@@ -19,7 +19,7 @@ impl<C: WireFormat> Peers<C> {
         let configured = self.addresses.configured(from);
         let given = if configured.is_none() { self.given_address(from) } else { None };
         let urls = configured.or(given.as_ref());
-        let is_valid = match (urls, &self.hosts) {
+        let is_valid = match (urls, &self.options.hosts) {
             (Some(urls), _) => self.names_any(certificate, urls),
             (None, Some(hosts)) => self.is_for_known_host(certificate, hosts),
             (None, None) => certificate.peer_names.iter().any(|it| it.cluster == self.cluster),
@@ -28,7 +28,7 @@ impl<C: WireFormat> Peers<C> {
             return Ok(());
         }
         let at = urls.map(|urls| format!(" at {urls}"));
-        let (claim, names) = match self.hosts {
+        let (claim, names) = match self.options.hosts {
             Some(_) => (at.unwrap_or(" on a listed host".to_owned()), certificate.describe_hosts()),
             None => (
                 format!(" of cluster {}{}", self.cluster.0, at.unwrap_or_default()),
@@ -64,7 +64,7 @@ impl<C: WireFormat> Peers<C> {
     }
 
     fn names(&self, certificate: &CertificateInfo, place: &PeerEndpoint) -> bool {
-        match self.hosts {
+        match self.options.hosts {
             Some(_) => HostPort::of(place).is_some_and(|host| certificate.is_for_host(&host)),
             None => certificate.peer_names.iter().any(|name| name.matches(self.cluster, place)),
         }

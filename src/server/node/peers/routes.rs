@@ -4,38 +4,28 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use super::{Peer, Peers};
+use crate::send_queue::SendQueueLimits;
 use crate::sender::{PeerLink, PeerSender};
 use kvraft_chaos::link::{Link, Policy, set_faults};
-use kvraft_config::PeerUrls;
+use kvraft_config::{Address, PeerUrls};
 use kvraft_consensus::Configuration;
-use kvraft_discovery::peer_connector::Reach;
+use kvraft_discovery::peer_connector::{Reach, is_local};
 use kvraft_evidence::keys::split_key;
+use kvraft_limits::Limits;
 use kvraft_net::tls::CertificateInfo;
 use kvraft_peer::WireFormat;
 use kvraft_replica::transport::REMOVAL_GRACE;
 use kvraft_types::{Instant, NodeId, Random};
 use tokio::task::AbortHandle;
 
-/// Function that tells whether this node has applied the removal of another.
-pub(super) struct RemovalCheck(pub Box<dyn Fn(NodeId) -> bool>);
-
-impl std::fmt::Debug for RemovalCheck {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("RemovalCheck")
-    }
-}
-
 impl<C: WireFormat> Peers<C> {
-    /// Makes this node stop answering the nodes for which `is_removed` returns true.
-    pub(crate) fn set_removal_check(&mut self, is_removed: impl Fn(NodeId) -> bool + 'static) {
-        self.is_removed = RemovalCheck(Box::new(is_removed));
-    }
-
     /// Replaces the peers with the members of `configuration`. Must run in a `LocalSet`.
     pub fn reconcile(&mut self, configuration: &Configuration) {
         let mut members = addresses_in(configuration);
+        let address = &self.options.own_address;
+        let is_wildcard = matches!(address, Address::Tcp(at) if at.ip().is_unspecified());
         // A leader that is removing itself still needs answers.
-        let listening = self.listen_address.clone().filter(|_| !members.is_empty());
+        let listening = (!is_wildcard && !members.is_empty()).then(|| address.clone().into());
         let own = members.remove(&self.own).or(self.own_urls.take()).or(listening);
         self.own_urls = own;
         for (id, peer) in &mut self.peers {
@@ -59,7 +49,7 @@ impl<C: WireFormat> Peers<C> {
         certificate: Option<&CertificateInfo>,
     ) {
         // Members that may lie could name any address, and they never change.
-        if self.keys.is_some() {
+        if self.options.keys.is_some() {
             return;
         }
         let trusted = match certificate {
@@ -79,9 +69,9 @@ impl<C: WireFormat> Peers<C> {
 
     /// Returns the address that the operator has named for a node.
     pub(super) fn given_address(&self, node: NodeId) -> Option<PeerUrls> {
-        match &self.hosts {
+        match &self.options.hosts {
             Some(hosts) => hosts.host_of(node).as_ref().map(PeerUrls::from),
-            None => self.join_addresses.get(&node).cloned().map(PeerUrls::from),
+            None => self.options.join_addresses.get(&node).cloned().map(PeerUrls::from),
         }
     }
 
@@ -90,7 +80,7 @@ impl<C: WireFormat> Peers<C> {
     pub(super) fn route(&mut self, now: Instant, to: NodeId) -> Option<&mut Peer<C>> {
         let is_member = self.peers.get(&to).is_some_and(|peer| peer.ends_at.is_none());
         if !is_member && to != self.own {
-            let is_removed = (self.is_removed.0)(to);
+            let is_removed = (self.is_removed)(to);
             let urls = self.addresses.route(to, self.given_address(to), is_removed)?;
             if !self.peers.contains_key(&to) {
                 tracing::info!(peer = %to, "peer is not in the configuration; using {urls}");
@@ -107,7 +97,7 @@ impl<C: WireFormat> Peers<C> {
             let is_open = peer.ends_at.is_none_or(|end| now < end);
             if !is_open {
                 // The only error is that the series does not exist.
-                let _ = self.delivery.remove_label_values(&[id.to_string()]);
+                let _ = self.options.delivery.remove_label_values(&[id.to_string()]);
             }
             is_open
         });
@@ -130,11 +120,12 @@ impl<C: WireFormat> Peers<C> {
     }
 
     fn start(&mut self, to: NodeId, urls: PeerUrls) -> Peer<C> {
-        let delivery = self.delivery.with_label_values(&[to.to_string()]);
-        let mut link = PeerLink::measured_by(delivery).within(&self.limits);
-        link.notifier = self.notifier.clone();
+        let delivery = self.options.delivery.with_label_values(&[to.to_string()]);
+        let Limits { requests, peer_queue_bytes, .. } = self.options.limits;
+        // One turn can answer every request.
+        let limits = SendQueueLimits { messages: 2 * requests, bytes: peer_queue_bytes };
+        let link = Rc::new(PeerLink::new(limits, delivery, self.options.notifier.clone()));
         link.reply_to.replace(self.own_urls.clone());
-        let link = Rc::new(link);
         let task = self.spawn_sender(to, &urls, &link);
         let mut faults = Link::new(Random::from_seed(self.random.bits()));
         if let Some(policies) = self.policies.get(&to)
@@ -143,9 +134,9 @@ impl<C: WireFormat> Peers<C> {
             tracing::error!(peer = %to, "cannot apply an invalid fault: {error}");
         }
         let mut delay_link = None;
-        if !self.delay.is_zero() {
+        if !self.options.delay.is_zero() {
             let link = delay_link.insert(Link::new(Random::from_seed(self.random.bits())));
-            let policy = Policy { delay: self.delay, ..Policy::default() };
+            let policy = Policy { delay: self.options.delay, ..Policy::default() };
             if let Err(error) = link.set_policy(policy, Instant::default()) {
                 tracing::error!(peer = %to, "cannot enable slow motion: {error}");
             }
@@ -155,11 +146,11 @@ impl<C: WireFormat> Peers<C> {
     }
 
     fn reach(&self) -> Reach {
-        if !self.local_only {
+        if !is_local(&self.options.own_address) {
             return Reach::Anywhere;
         }
-        let is_standalone = self.hosts.is_some();
-        if is_standalone || self.tls.is_some() { Reach::ThisMachine } else { Reach::Owner }
+        let is_standalone = self.options.hosts.is_some();
+        if is_standalone || self.options.tls.is_some() { Reach::ThisMachine } else { Reach::Owner }
     }
 
     fn spawn_sender(&self, to: NodeId, urls: &PeerUrls, link: &Rc<PeerLink<C>>) -> AbortHandle {
@@ -170,8 +161,8 @@ impl<C: WireFormat> Peers<C> {
             to,
             urls: urls.clone(),
             reach: self.reach(),
-            tls: self.tls.clone(),
-            keys: self.keys.clone(),
+            tls: self.options.tls.clone(),
+            keys: self.options.keys.clone(),
         };
         tokio::task::spawn_local(sender.run()).abort_handle()
     }

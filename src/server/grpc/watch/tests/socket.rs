@@ -14,7 +14,6 @@ use tonic_prost::ProstCodec;
 use super::super::hub::{Hub, HubOptions};
 use super::TestStore;
 use super::stream::key;
-use crate::backend::Backends;
 use crate::server::{GrpcLimits, Server};
 use crate::{CallMetrics, MetricsPage, stub_backend};
 use kvraft_schema::pb::etcdserverpb as pb;
@@ -35,14 +34,10 @@ fn progress_notifications_continue_after_the_client_half_closes() {
         let hub = Rc::new(Hub::new(store.clone(), options));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let backends: Backends = {
-            let hub = hub.clone();
-            Rc::new(move || stub_backend::node(Some(&hub)))
-        };
         let server = Rc::new(Server::new(
             GrpcLimits::default(),
             kvraft_net::memory_budget::MemoryBudget::new(1 << 30),
-            backends,
+            stub_backend::node(Some(&hub)),
             no_metrics(),
             Rc::new(CallMetrics::new()),
         ));
