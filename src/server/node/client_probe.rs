@@ -10,9 +10,7 @@ use bytes::Bytes;
 
 use super::client_metrics::ClientMetrics;
 use super::client_threads::ClientThreads;
-use super::in_flight::InFlightRequests;
-use super::shutdown::Shutdown;
-use super::status::NodeView;
+use super::node_parts::NodeParts;
 use kvraft_control::service_monitor::{Activity, PROBE_KEY, ProbeError, Service, ServiceMonitor};
 use kvraft_health::Access;
 use kvraft_kv::auth::Caller;
@@ -24,8 +22,7 @@ use kvraft_replica::quota::MemoryShortage;
 use kvraft_storage::Disk;
 
 pub struct ClientProbe<C: WireFormat, D: Disk> {
-    pub view: Rc<NodeView<C, D>>,
-    pub in_flight: Rc<InFlightRequests>,
+    pub node: Rc<NodeParts<C, D>>,
     pub metrics: Rc<ClientMetrics>,
     pub grpc: Option<Rc<kvraft_grpc::Server>>,
     pub threads: Rc<ClientThreads>,
@@ -33,28 +30,29 @@ pub struct ClientProbe<C: WireFormat, D: Disk> {
 
 impl<C: WireFormat, D: Disk> ClientProbe<C, D> {
     /// Runs until the node stops, which would otherwise wait for the probe.
-    pub async fn run(self, monitor: Rc<ServiceMonitor>, stop: Rc<Shutdown>) {
+    pub async fn run(self, monitor: Rc<ServiceMonitor>) {
         // In slow motion, people watch each message, and should see only those that they cause.
-        if self.view.config.link_delay_millis == 0 {
+        if self.node.config.link_delay_millis == 0 {
             tokio::select! {
                 () = monitor.run(&self) => {}
-                () = stop.taken() => {}
+                () = self.node.stop.taken() => {}
             }
         }
     }
 
     async fn submit(&self, request: Request, timeout: Duration) -> Response {
-        self.in_flight.request(&Rc::default(), request, timeout).await
+        self.node.in_flight.request(&Rc::default(), request, timeout).await
     }
 
     async fn write(&self, timeout: Duration) -> Response {
         let mut command = unreachable_put();
         let mut session = None;
-        if let Some(machine) = self.view.replica.borrow().state() {
+        if let Some(machine) = self.node.view.replica.borrow().state() {
             if machine.auth().is_enabled() {
                 command = Caller::System.wrap(&command);
             } else if C::FAULT_MODEL.capabilities().signatures
-                && let Some((own, signed)) = self.in_flight.own_sessions.sign(&command, machine)
+                && let Some((own, signed)) =
+                    self.node.in_flight.own_sessions.sign(&command, machine)
             {
                 session = Some(own);
                 command = signed;
@@ -62,7 +60,7 @@ impl<C: WireFormat, D: Disk> ClientProbe<C, D> {
         }
         let response = self.submit(Request::Write { command }, timeout).await;
         match session {
-            Some(session) => self.in_flight.own_sessions.finish(session, response),
+            Some(session) => self.node.in_flight.own_sessions.finish(session, response),
             None => response,
         }
     }
@@ -79,9 +77,9 @@ impl<C: WireFormat, D: Disk> Service for ClientProbe<C, D> {
     const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
 
     async fn activity(&self) -> Activity {
-        let replica = self.view.replica.borrow();
+        let replica = self.node.view.replica.borrow();
         let has_alarm = |machine: &StateMachine| machine.cluster_info().alarms().next().is_some();
-        let writes = &self.in_flight.writes;
+        let writes = &self.node.in_flight.writes;
         Activity {
             writes_begun: writes.begun.get(),
             writes_ended: writes.ended.get(),
@@ -97,7 +95,7 @@ impl<C: WireFormat, D: Disk> Service for ClientProbe<C, D> {
         if self.grpc.as_ref().is_some_and(|server| server.refuses_connections()) {
             return busy("all allowed connections are in use");
         }
-        let Some(_call) = self.in_flight.budget.admit(CallKind::Short, 0) else {
+        let Some(_call) = self.node.in_flight.budget.admit(CallKind::Short, 0) else {
             return busy("too many requests");
         };
         if tokio::time::timeout(timeout, self.threads.ping()).await.is_err() {

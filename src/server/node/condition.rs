@@ -6,15 +6,13 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::hosting::ReadinessCheck;
-use super::peers::Peers;
-use super::status::NodeView;
+use super::node_parts::NodeParts;
 use super::{health_metrics, timeout_metrics};
 use kvraft_consensus::speed::{Impairment, Speed};
 use kvraft_control::health::log_progress;
 use kvraft_control::own_view::OwnView;
 use kvraft_control::service_monitor::ServiceMonitor;
 use kvraft_control::{NodeStatus, ServedRequests};
-use kvraft_grpc::watch::Hub;
 use kvraft_health::timeouts::{TimeoutChanges, election_timeout};
 use kvraft_health::{
     Alarm, Condition, DatabaseSize, ElectionTimeout, Failure, RarePaths, Stall, StallDetector,
@@ -30,34 +28,20 @@ use kvraft_types::NodeId;
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(crate) struct ConditionMonitor<C: WireFormat, D: Disk> {
-    view: Rc<NodeView<C, D>>,
-    peers: Rc<RefCell<Peers<C>>>,
-    hub: Rc<Hub>,
+    node: Rc<NodeParts<C, D>>,
     has_started_damaged: bool,
-    readiness: ReadinessCheck,
+    pub readiness: ReadinessCheck,
     stalls: RefCell<StallDetector>,
     pub service: Rc<ServiceMonitor>,
 }
 
 impl<C: WireFormat, D: Disk> ConditionMonitor<C, D> {
-    pub fn new(
-        view: Rc<NodeView<C, D>>,
-        peers: Rc<RefCell<Peers<C>>>,
-        hub: Rc<Hub>,
-        readiness: ReadinessCheck,
-    ) -> Self {
-        let election_timeout = Duration::from_millis(view.config.election_timeout_min_millis);
+    pub fn new(node: Rc<NodeParts<C, D>>, readiness: ReadinessCheck) -> Self {
+        let election_timeout = Duration::from_millis(node.config.election_timeout_min_millis);
         let stalls = RefCell::new(StallDetector::new(election_timeout));
-        let has_started_damaged = view.replica.borrow().is_repairing();
-        ConditionMonitor {
-            view,
-            peers,
-            hub,
-            has_started_damaged,
-            readiness,
-            stalls,
-            service: Rc::new(ServiceMonitor::new(election_timeout)),
-        }
+        let service = Rc::new(ServiceMonitor::new(election_timeout));
+        let has_started_damaged = node.view.replica.borrow().is_repairing();
+        ConditionMonitor { node, has_started_damaged, readiness, stalls, service }
     }
 
     /// Looks for stalls, and logs handovers and the changes of the election timeout. Runs forever.
@@ -66,7 +50,7 @@ impl<C: WireFormat, D: Disk> ConditionMonitor<C, D> {
         let mut logged = None;
         loop {
             tokio::time::sleep(SAMPLE_INTERVAL).await;
-            self.stalled(&self.view.node_status(Vec::new(), ServedRequests::default()));
+            self.stalled(&self.node.view.node_status(Vec::new(), ServedRequests::default()));
             if let Some(handover) =
                 self.speed().handover.filter(|it| logged.replace(*it) != Some(*it))
             {
@@ -82,20 +66,20 @@ impl<C: WireFormat, D: Disk> ConditionMonitor<C, D> {
     /// Returns the condition that belongs to the current `status`.
     pub fn condition(&self, status: &NodeStatus) -> Condition {
         let speed = self.speed();
-        let replica = self.view.status();
+        let replica = self.node.view.status();
         self.service.complete(Condition {
             not_ready: (self.readiness)().err(),
             is_repairing: replica.repair.is_some(),
             log_end: Some(replica.recoverable_end),
             alarms: self.alarms(),
             stalled: self.stalled(status),
-            state: self.view.replica.borrow().with_state(summary).flatten(),
-            election_timeout_max_millis: Some(self.view.config.election_timeout_max_millis),
+            state: self.node.view.replica.borrow().with_state(summary).flatten(),
+            election_timeout_max_millis: Some(self.node.config.election_timeout_max_millis),
             election_timeout: self.election_timeout(),
             link_latency_millis: self.link_latencies(),
-            disk_latency_millis: self.view.faults.disk_delay_millis(),
+            disk_latency_millis: self.node.faults.disk_delay_millis(),
             stored: self.stored(),
-            lacks_memory: self.view.replica.borrow().memory_shortage().is_some(),
+            lacks_memory: self.node.view.replica.borrow().memory_shortage().is_some(),
             impairment: speed.impairment,
             handover: speed.handover,
             rare_paths: self.rare_paths(),
@@ -114,13 +98,14 @@ impl<C: WireFormat, D: Disk> ConditionMonitor<C, D> {
     }
 
     fn rare_paths(&self) -> RarePaths {
-        let counters = self.view.status().counters;
-        let (segment_changes, segment_deletions) = self.view.replica.borrow().segment_turnover();
+        let counters = self.node.view.status().counters;
+        let (segment_changes, segment_deletions) =
+            self.node.view.replica.borrow().segment_turnover();
         RarePaths {
             truncations: counters.removals,
             segment_changes,
             segment_deletions,
-            watch_overflows: self.hub.overflows(),
+            watch_overflows: self.node.hub.overflows(),
             lease_expiries: counters.leases_expired,
             repairs: self.has_started_damaged.into(),
             rejected_messages: counters.peers_rejected,
@@ -128,36 +113,40 @@ impl<C: WireFormat, D: Disk> ConditionMonitor<C, D> {
     }
 
     fn stored(&self) -> Option<DatabaseSize> {
-        let bytes = self.view.replica.borrow().with_state(StateMachine::size)?;
-        Some(DatabaseSize { bytes, quota_bytes: self.view.config.quota.bytes()? })
+        let bytes = self.node.view.replica.borrow().with_state(StateMachine::size)?;
+        Some(DatabaseSize { bytes, quota_bytes: self.node.config.quota.bytes()? })
     }
 
     fn speed(&self) -> Speed {
-        self.view.replica.borrow().speed().unwrap_or_default()
+        self.node.view.replica.borrow().speed().unwrap_or_default()
     }
 
     fn configured_timeout(&self) -> Duration {
-        Duration::from_millis(self.view.config.election_timeout_min_millis)
+        Duration::from_millis(self.node.config.election_timeout_min_millis)
     }
 
     fn election_timeout(&self) -> Option<ElectionTimeout> {
-        let timeouts = self.view.timeouts()?;
-        Some(election_timeout(self.view.config.node, self.configured_timeout(), &timeouts))
+        let timeouts = self.node.view.timeouts()?;
+        Some(election_timeout(self.node.config.node, self.configured_timeout(), &timeouts))
     }
 
     fn link_latencies(&self) -> BTreeMap<NodeId, u64> {
-        let peers = self.peers.borrow();
-        let latencies = peers.latencies(self.view.clock.true_now());
+        let peers = self.node.peers.borrow();
+        let latencies = peers.latencies(self.node.view.clock.true_now());
         let millis = latencies.map(|(peer, latency)| (peer, latency.as_millis() as u64));
         millis.filter(|(_, millis)| *millis > 0).collect()
     }
 
     pub fn report_metrics(&self, registry: &Registry) {
-        timeout_metrics::report(registry, self.configured_timeout(), self.view.timeouts().as_ref());
-        let status = self.view.node_status(Vec::new(), ServedRequests::default());
+        timeout_metrics::report(
+            registry,
+            self.configured_timeout(),
+            self.node.view.timeouts().as_ref(),
+        );
+        let status = self.node.view.node_status(Vec::new(), ServedRequests::default());
         let condition = self.condition(&status);
         let view = OwnView::of(C::FAULT_MODEL, &status, &condition);
-        let missed = |member| self.view.replica.borrow().missed_turns(member);
+        let missed = |member| self.node.view.replica.borrow().missed_turns(member);
         health_metrics::report(registry, status.node, &view, missed);
         for alarm in Alarm::ALL {
             let is_raised = condition.alarms.contains(&alarm);
@@ -176,7 +165,7 @@ impl<C: WireFormat, D: Disk> ConditionMonitor<C, D> {
             });
             kinds.collect()
         };
-        self.view.replica.borrow().with_state(raised).unwrap_or_default()
+        self.node.view.replica.borrow().with_state(raised).unwrap_or_default()
     }
 
     fn stalled(&self, status: &NodeStatus) -> BTreeMap<NodeId, Stall> {
@@ -184,9 +173,9 @@ impl<C: WireFormat, D: Disk> ConditionMonitor<C, D> {
         if !C::FAULT_MODEL.capabilities().stable_leader {
             // Without a leader, no node acknowledges entries to another.
             log.peers.clear();
-            log.awaits_block = self.view.status().consensus.uncommitted_bytes > 0;
+            log.awaits_block = self.node.view.status().consensus.uncommitted_bytes > 0;
         }
-        self.stalls.borrow_mut().observe(self.view.clock.uptime(), &log)
+        self.stalls.borrow_mut().observe(self.node.view.clock.uptime(), &log)
     }
 }
 

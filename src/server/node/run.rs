@@ -6,8 +6,6 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::signal::unix::{SignalKind, signal};
-
 use super::admin_requests::InFlightAdminRequests;
 use super::audit_files::AuditFiles;
 use super::client_memory::{follow_memory_limit, new_budget};
@@ -28,7 +26,7 @@ use super::peer_server::PeerServer;
 use super::peers::{LinkOptions, Peers};
 use super::recorder::{self, Recorder};
 use super::servers::serve;
-use super::shutdown::Shutdown;
+use super::shutdown::{Shutdown, stop_signal};
 use super::state_change_log::StateChangeLog;
 use super::status::NodeView;
 use super::tls::{NodeSecurity, is_of_local_cluster, unusable_file};
@@ -92,7 +90,7 @@ pub(super) async fn run_node<C: WireFormat>(
     let inbox = Rc::new(Inbox::<C>::default());
     let disk_waker = DiskWaker::new(inbox.notifier().clone());
     let budget = new_budget(options.client_memory, config.limits());
-    let node = open(config, parts, host.as_ref(), inbox, &disk_waker, budget.clone())?;
+    let node = Rc::new(open(config, parts, host.as_ref(), inbox, &disk_waker, budget.clone())?);
     let default_budget = options.client_memory.is_none().then_some(budget);
     let _memory = spawn(follow_memory_limit(node.view.clone(), default_budget, host.is_none()));
     if node.config.timeouts == TimeoutMode::Adaptive {
@@ -112,7 +110,9 @@ pub(super) async fn run_node<C: WireFormat>(
     let _inspection = inspect.map(|it| spawn(inspect_core(node.view.clone(), it)));
     let _hub = spawn(node.hub.clone().run());
     let _audit = spawn(node.audit.clone().run());
-    let _signals = spawn(handle_signals(node.stop.clone())?);
+    let signal = stop_signal()?;
+    let stop = node.stop.clone();
+    let _signals = spawn(async move { stop.ask(signal.await) });
     let duties = services.map(|services| spawn(services.task));
     let event_loop = EventLoop {
         replica: node.view.replica.clone(),
@@ -329,18 +329,6 @@ fn announcement(config: &NodeConfig, host: Option<&Hosting>) -> Announcement {
     let scheme = config.tls.as_ref().map(|tls| tls.mode).unwrap_or_default().scheme();
     let client_urls = address.iter().map(|address| format!("{scheme}://{address}")).collect();
     Announcement { node: config.node, name, client_urls }
-}
-
-/// Asks the node to stop at the first SIGTERM or SIGINT.
-fn handle_signals(stop: Rc<Shutdown>) -> std::io::Result<impl Future<Output = ()>> {
-    let mut terminate = signal(SignalKind::terminate())?;
-    let mut interrupt = signal(SignalKind::interrupt())?;
-    Ok(async move {
-        tokio::select! {
-            _ = terminate.recv() => stop.ask("SIGTERM"),
-            _ = interrupt.recv() => stop.ask("SIGINT"),
-        }
-    })
 }
 
 /// Parts of a node that depend on its core.

@@ -254,7 +254,8 @@ mod tests {
 
     #[test]
     fn urgent_messages_overtake_bulk_messages() {
-        let mut queue = SendQueue::<Raft>::default();
+        let mut queue =
+            SendQueue::<Raft>::with_limits(SendQueueLimits { messages: 4096, bytes: 16 << 20 });
         queue.push(entries(1, 10).into());
         queue.push(vote(1).into());
         queue.push(entries(2, 10).into());
@@ -311,7 +312,8 @@ mod tests {
 
     #[test]
     fn a_message_larger_than_a_batch_goes_alone() {
-        let mut queue = SendQueue::<Raft>::default();
+        let mut queue =
+            SendQueue::<Raft>::with_limits(SendQueueLimits { messages: 4096, bytes: 16 << 20 });
         queue.push(entries(1, 5000).into());
         queue.push(entries(2, 5000).into());
         let batch = queue.take(BatchLimits { bytes: 100, ..ALL });

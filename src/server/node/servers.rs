@@ -43,7 +43,7 @@ const MAX_OPERATORS: usize = 32;
 
 /// Opens every socket, and adds those that are files to `kept`.
 pub async fn serve<C: WireFormat, D: Disk + 'static>(
-    node: &NodeParts<C, D>,
+    node: &Rc<NodeParts<C, D>>,
     host: Option<&HostServices>,
     kept: &mut Vec<KeptSocket>,
 ) -> Result<(Vec<AbortOnDrop>, HttpServer), NodeError> {
@@ -72,12 +72,7 @@ pub async fn serve<C: WireFormat, D: Disk + 'static>(
         Some(host) => host.readiness.clone(),
         None => Rc::new(move || view.readiness(&view.status())),
     };
-    let condition = Rc::new(ConditionMonitor::new(
-        node.view.clone(),
-        node.peers.clone(),
-        node.hub.clone(),
-        readiness.clone(),
-    ));
+    let condition = Rc::new(ConditionMonitor::new(node.clone(), readiness));
     servers.push(spawn(condition.clone().run()));
     let control = Rc::new(control_services(node, host, metrics.clone(), condition.clone())?);
     let reads = Rc::new(ReadBatcher::new(node.in_flight.clone()));
@@ -108,24 +103,9 @@ pub async fn serve<C: WireFormat, D: Disk + 'static>(
     servers.push(spawn(client.run_within_budget(for_connection)));
 
     let monitor = condition.service.clone();
-    let probe = NodeProbe {
-        readiness,
-        condition,
-        view: node.view.clone(),
-        registry: node.registry.clone(),
-        metrics: node.metrics.clone(),
-        calls: node.calls.clone(),
-        peers: node.peers.clone(),
-        peer_server: node.peer_server.clone(),
-        hub: node.hub.clone(),
-        budget: node.in_flight.budget.clone(),
-        tls_metrics: TlsMetrics::new(&node.registry, node.security.acceptors()),
-        access: node.access.control.clone(),
-        audit: node.audit.clone(),
-        hosts: host.map(|host| host.known.clone()).unwrap_or_default(),
-        sockets,
-    };
-    let probe: Rc<dyn ProbeSource> = Rc::new(probe);
+    let hosts = host.map(|host| host.known.clone()).unwrap_or_default();
+    let tls_metrics = TlsMetrics::new(&node.registry, node.security.acceptors());
+    let probe = Rc::new(NodeProbe { node: node.clone(), condition, tls_metrics, hosts, sockets });
     let mut grpc = None;
     let mut threads = Rc::default();
     if let Some(address) = node.config.grpc {
@@ -136,14 +116,8 @@ pub async fn serve<C: WireFormat, D: Disk + 'static>(
         grpc = Some(server);
     }
     let routes = grpc.clone().map(|server| server as Rc<dyn ExtraRoutes>);
-    let client = ClientProbe {
-        view: node.view.clone(),
-        in_flight: node.in_flight.clone(),
-        metrics,
-        grpc,
-        threads,
-    };
-    servers.push(spawn(client.run(monitor, node.stop.clone())));
+    let client = ClientProbe { node: node.clone(), metrics, grpc, threads };
+    servers.push(spawn(client.run(monitor)));
     let (token, registry) = (node.metrics_token.clone(), node.registry.clone());
     let http = serve_http(&node.config, &node.security, token, registry, probe, routes).await?;
     // Last, because the supervisor takes an answer there as proof that the node has started.
@@ -249,7 +223,7 @@ pub async fn serve_http(
             routes_need_certificate: security.needs_client_certificates,
             metrics_token: metrics_token.clone(),
         };
-        match HttpServer::start_on_network(address, limits, registry, probe, routes.clone(), access)
+        match HttpServer::start_changeable(address, limits, registry, probe, routes.clone(), access)
         {
             Err(HttpError::Listen { source, .. })
                 if source.kind() == std::io::ErrorKind::AddrInUse
@@ -257,7 +231,7 @@ pub async fn serve_http(
             {
                 tokio::time::sleep(RETRY).await;
             }
-            other => return Ok(other?),
+            other => return Ok(other?.0),
         }
     }
 }

@@ -3,6 +3,7 @@
 use std::cell::Cell;
 use std::sync::Arc;
 
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{Notify, SetOnce};
 
 /// Request to stop, made by a signal or an operator, and handled by the event loop.
@@ -57,4 +58,16 @@ impl Shutdown {
     pub async fn taken(&self) {
         self.started.wait().await;
     }
+}
+
+/// Listens for SIGTERM and SIGINT from now on. The future returns the name of the first one.
+pub(crate) fn stop_signal() -> std::io::Result<impl Future<Output = &'static str>> {
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    Ok(async move {
+        tokio::select! {
+            _ = terminate.recv() => "SIGTERM",
+            _ = interrupt.recv() => "SIGINT",
+        }
+    })
 }

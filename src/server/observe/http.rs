@@ -161,22 +161,11 @@ impl HttpServer {
             return Err(HttpError::NotLoopback(address));
         }
         let access = HttpAccess::default();
-        HttpServer::start_on_network(address, limits, registry, probe, routes, access)
-    }
-
-    /// Like [`HttpServer::start`], but with rules for access, and at any address.
-    pub fn start_on_network(
-        address: SocketAddr,
-        limits: HttpLimits,
-        registry: Rc<Registry>,
-        probe: Rc<dyn ProbeSource>,
-        routes: Option<Rc<dyn ExtraRoutes>>,
-        access: HttpAccess,
-    ) -> Result<HttpServer, HttpError> {
         Ok(HttpServer::start_changeable(address, limits, registry, probe, routes, access)?.0)
     }
 
-    /// Also returns the rules for access, which the caller may change while the server runs.
+    /// Like [`HttpServer::start`], but at any address and with rules for access. Also returns these
+    /// rules, which the caller may change while the server runs.
     pub fn start_changeable(
         address: SocketAddr,
         limits: HttpLimits,

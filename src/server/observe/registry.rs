@@ -92,7 +92,9 @@ impl Registry {
     pub fn new(program: &str) -> Result<Registry, MetricError> {
         let registry = Registry::default();
         let help = "Always 1; the labels identify the program and its build.";
-        let info = registry.gauges("kvraft_build_info", help, &["program", "version", "commit"])?;
+        let labels = ["program", "version", "commit"];
+        let info = IntGaugeVec::new(Opts::new("kvraft_build_info", help), &labels)?;
+        let info = registry.register(info)?;
         info.with_label_values(&[program, VERSION, build_info::commit()]).set(1);
         Ok(registry)
     }
@@ -115,16 +117,6 @@ impl Registry {
         labels: &[&str],
     ) -> Result<IntCounterVec, MetricError> {
         self.register(IntCounterVec::new(Opts::new(name, help), labels)?)
-    }
-
-    /// Registers a family of gauges with the given labels.
-    pub fn gauges(
-        &self,
-        name: &str,
-        help: &str,
-        labels: &[&str],
-    ) -> Result<IntGaugeVec, MetricError> {
-        self.register(IntGaugeVec::new(Opts::new(name, help), labels)?)
     }
 
     /// Registers a histogram with the given bucket bounds. For durations, use [`LATENCY_BUCKETS`]

@@ -21,6 +21,7 @@ use tokio::task::LocalSet;
 use super::entry::install_log;
 use super::run::{Launch, RunEnd};
 use super::run_options::RunOptions;
+use super::shutdown::stop_signal;
 use super::{NodeError, core_choice};
 use host::Host;
 use kvraft_config::{in_use, steady_clock};
@@ -75,16 +76,12 @@ pub fn run(options: HostOptions, run_options: RunOptions) -> Result<(), HostErro
 
 /// Returns a value that becomes true at the first SIGTERM or SIGINT.
 fn watch_signals() -> std::io::Result<watch::Receiver<bool>> {
-    let mut terminate = signal(SignalKind::terminate())?;
-    let mut interrupt = signal(SignalKind::interrupt())?;
+    let first = stop_signal()?;
     // Renewal hooks send SIGHUP. The node needs none to read its files, and the handler stays.
     drop(signal(SignalKind::hangup())?);
     let (stop, stopping) = watch::channel(false);
     tokio::spawn(async move {
-        tokio::select! {
-            _ = terminate.recv() => {}
-            _ = interrupt.recv() => {}
-        }
+        first.await;
         stop.send_replace(true);
     });
     Ok(stopping)
