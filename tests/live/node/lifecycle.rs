@@ -210,3 +210,29 @@ fn shutdown_over_the_control_socket_is_graceful() {
         assert!(log(&home, 1).contains("stopping: requested by an operator"));
     });
 }
+
+#[test]
+fn the_port_for_clients_offers_no_stop_no_faults_and_no_hold() {
+    let home = Home::new();
+    let _nodes = start_unsupervised(&home, 1);
+    with_deadline(async {
+        agreed_leader(&home, &[1]).await;
+        let stream = kvraft_rpc::connect(&socket(&home, 1, "client")).await.unwrap();
+        let (client, _connection) = kvraft_rpc::Connection::open::<
+            kvraft_schema::client_capnp::client::Client,
+        >(stream, kvraft_rpc::Limits::default());
+        let admin = client.admin_request().send().pipeline.get_node();
+        let errors = [
+            admin.shutdown_request().send().promise.await.err(),
+            admin.set_faults_request().send().promise.await.err(),
+            admin.save_faults_request().send().promise.await.err(),
+            admin.hold_request().send().promise.await.err(),
+        ];
+        for error in errors {
+            assert_eq!(error.map(|error| error.kind), Some(capnp::ErrorKind::Unimplemented));
+        }
+        let error = admin.change_membership_request().send().promise.await.err().unwrap();
+        assert!(error.extra.contains("only removes single members"), "{error}");
+        admin.status_request().send().promise.await.unwrap();
+    });
+}
