@@ -56,6 +56,13 @@ fn runs_with_random_faults_violate_no_property() {
     assert!(sizes.into_iter().eq(1..=7));
     let is_rare = runs_with.iter().any(|runs| *runs < 3);
     assert!(!is_rare, "of 100 runs, {runs_with:?} have {COMBINATIONS:?}");
+    // Chance alone completes few changes of the voters in so short a time.
+    let bias = Bias { kinds: &[FaultCategory::Membership], rate: Some(5.0), ..Bias::default() };
+    let changing = SimulationOptions { nodes: (3, 5), bias, ..short() };
+    for report in (0..6).map(|seed| kvraft_sim::run(seed, &changing)) {
+        assert_no_violation(&report);
+        coverage += &report.coverage;
+    }
     // Short runs rarely produce a torn tail, send a damaged snapshot or keep a disk full for long
     // enough. `make soak` covers those.
     let is_exempt = |seen: &CoverageEvent| {
