@@ -26,6 +26,12 @@
 //! # Details
 //! **Questions carry a random number**, because an answer from before the loss proves nothing.
 //!
+//! **A majority that recovers** may have forgotten a whole term, so its answers prove nothing:
+//!
+//! 1. S1 leads term 2, and is paused. S2 and S3 elect S3 in term 3, and commit entry 9.
+//! 2. Both lose the ends of their logs, and with them term 3.
+//! 3. S1 continues. Every voter names term 2, so both would take S1's log for a complete one.
+//!
 //! **Two voters** can elect no leader without each other. But then the other voter has every
 //! committed entry, and there is no third candidate. So the server votes for it, even if its own
 //! log is longer.
@@ -39,6 +45,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::message::Message;
+use super::quorum::quorum;
 use super::state::{HardState, Raft};
 use kvraft_known_bugs::{Bug, HostBug, RepairBug};
 use kvraft_types::{Instant, LogIndex, NodeId, Term};
@@ -71,6 +78,9 @@ pub struct RecoveryAnswer {
     pub is_leader: bool,
     /// True if it and the recovering server are the only voters.
     pub is_only_peer: bool,
+    /// True if it recovers too.
+    #[serde(default)]
+    pub is_recovering: bool,
 }
 
 /// The recovering server's side.
@@ -150,8 +160,8 @@ impl Raft {
             .is_some_and(|answer| answer.is_only_peer && answer.last == last)
     }
 
-    /// Returns the possible candidates that have not answered. A voter that an uncommitted entry
-    /// removes is still [one of them](Raft::may_campaign).
+    /// Returns the possible candidates that have not answered, or whose answers prove nothing. A
+    /// voter that an uncommitted entry removes is still [a candidate](Raft::may_campaign).
     pub(super) fn silent_voters(&self, recovery: &Recovery) -> BTreeSet<NodeId> {
         let newest = self.log.configuration();
         let is_committed = self.log.configuration_index() <= self.commit_index;
@@ -159,8 +169,12 @@ impl Raft {
         let voters = [newest, previous]
             .into_iter()
             .flat_map(|members| members.voters.union(&members.outgoing));
-        let is_silent = |id: &NodeId| *id != self.id() && !recovery.answers.contains_key(id);
-        voters.copied().filter(is_silent).collect()
+        let recovers = |id| recovery.answers.get(&id).is_some_and(|answer| answer.is_recovering);
+        let has_quorum_forgotten = quorum(newest, |id| id == self.id() || recovers(id));
+        let is_silent = |id: &NodeId| {
+            !recovery.answers.contains_key(id) || (has_quorum_forgotten && recovers(*id))
+        };
+        voters.copied().filter(|id| *id != self.id() && is_silent(id)).collect()
     }
 
     /// Returns the last entry that `id` has named, if it has answered as the current leader.
@@ -180,6 +194,7 @@ impl Raft {
             is_leader: self.leading().is_some(),
             is_only_peer: configuration.outgoing.is_empty()
                 && configuration.voters == BTreeSet::from([self.id(), from]),
+            is_recovering: self.recovery.is_some(),
         };
         self.send_durably(from, Message::RecoveryAnswer { nonce, answer }, None);
     }

@@ -17,12 +17,8 @@
 //! committed entry, such as an acknowledged write. A file that a repair has set aside is a copy.
 //!
 //! # Outside the promise
-//! No protocol survives a majority that forgets without a trace. The simulator never injects these:
-//!
-//! - Damage that the node cannot notice, such as an older copy of all its files.
-//! - Damage beyond a minority while a deposed leader or an outdated candidate runs. The others may
-//!   all forget the newer term. They would then take that node for a true leader, and adopt its
-//!   log.
+//! No protocol survives a majority that forgets without a trace. So the simulator injects no damage
+//! that the node cannot notice, such as an older copy of all its files.
 
 use std::collections::BTreeSet;
 
@@ -31,8 +27,8 @@ use super::coverage::CoverageEvent;
 use super::node::Node;
 use super::properties::{PropertyResult, Rule};
 use super::simulation::Simulation;
+use kvraft_consensus::Configuration;
 use kvraft_consensus::roster::{Absence, Roster};
-use kvraft_consensus::{Configuration, Role};
 use kvraft_storage::Crash;
 use kvraft_storage::salvage::Salvage;
 use kvraft_types::{LogIndex, NodeId};
@@ -75,17 +71,6 @@ impl<C: SimulatedCore> Simulation<C> {
             && (liars.is_empty() || forgetful.is_subset(liars));
         let damaged = self.ids_where(Node::has_damage);
         is_repairable || damaged.is_empty() || self.can_spare(&(&damaged | liars))
-    }
-
-    /// Returns true if the run may damage more than a minority now.
-    pub(crate) fn may_exceed_minority(&self) -> bool {
-        let statuses = || self.nodes.iter().filter_map(Node::core).map(C::status);
-        let newest = self.properties.logs.values().map(|model| model.held.hard.term).max();
-        let has_outdated_rival = C::HAS_LEADER
-            && statuses().any(|status| {
-                matches!(status.role, Role::Leader | Role::Candidate) && Some(status.term) < newest
-            });
-        self.schedule.setting.damages_majority && !has_outdated_rival
     }
 }
 

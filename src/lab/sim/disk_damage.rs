@@ -132,7 +132,7 @@ impl<C: SimulatedCore> Simulation<C> {
             DiskDamage::LoseEnd(..) => !C::FAULT_MODEL.repairs_lost_end(self.nodes.len()),
             other => matches!(other, DiskDamage::Wipe),
         };
-        if is_needed && is_final || exceeds_minority && !self.may_exceed_minority() {
+        if is_needed && is_final || exceeds_minority && !self.schedule.setting.damages_majority {
             return Ok(());
         }
         self.check_last_copies()?;

@@ -12,7 +12,6 @@ use super::node::Node;
 use super::properties::log_model::{LogModel, Tail};
 use super::properties::soundness::unsound;
 use super::properties::{PropertyResult, PropertyViolation, progress, with_term_and_vote};
-use super::raft::check_quorum;
 use super::simulation::Simulation;
 use super::snapshot_fault::round_position;
 use kvraft_chaos::catalog::Damage;
@@ -124,7 +123,7 @@ impl<C: SimulatedCore> Simulation<C> {
         }
         self.probe(others, "a partial partition").map_err(|violation| {
             let has_stayed = violation.rule == &progress::RULE && self.nodes[pair[0]].leads;
-            let rule = if has_stayed { &check_quorum::RULE } else { violation.rule };
+            let rule = if has_stayed { &progress::CHECK_QUORUM } else { violation.rule };
             PropertyViolation { rule, ..violation }
         })?;
         self.apply_policies();

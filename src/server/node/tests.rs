@@ -275,7 +275,13 @@ fn nothing_passes_a_link_that_is_cut() {
 #[test]
 fn only_a_reachable_peer_that_ignores_questions_is_reported_as_too_old_and_only_once() {
     let last = (Term(1), LogIndex(1));
-    let state = RecoveryAnswer { term: Term(1), last, is_leader: false, is_only_peer: false };
+    let state = RecoveryAnswer {
+        term: Term(1),
+        last,
+        is_leader: false,
+        is_only_peer: false,
+        is_recovering: false,
+    };
     let supported = Message::RecoveryAnswer { nonce: 0, answer: state };
     let old = Message::RequestVoteReply { term: Term(1), granted: false };
     for (message, is_cut, expected) in [(&old, false, 1), (&old, true, 0), (&supported, false, 0)] {

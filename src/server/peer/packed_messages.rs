@@ -124,6 +124,7 @@ fn flag(bit: u64, is_set: bool) -> u64 {
 const IS_LEADER: u64 = 1 << 56;
 const IS_ONLY_PEER: u64 = 1 << 57;
 const IS_REMINDER: u64 = 1 << 58;
+const IS_RECOVERING: u64 = 1 << 59;
 const NONCE_MASK: u64 = IS_LEADER - 1;
 const _: () = assert!(NONCE_BITS <= NONCE_MASK.count_ones());
 
@@ -137,7 +138,9 @@ pub fn write_recovery_answer(
     answer: &RecoveryAnswer,
     to: append_entries_reply::Builder<'_>,
 ) {
-    let flags = flag(IS_LEADER, answer.is_leader) | flag(IS_ONLY_PEER, answer.is_only_peer);
+    let flags = flag(IS_LEADER, answer.is_leader)
+        | flag(IS_ONLY_PEER, answer.is_only_peer)
+        | flag(IS_RECOVERING, answer.is_recovering);
     write_position(nonce | flags, answer.term, answer.last, to);
 }
 
@@ -172,6 +175,7 @@ pub fn read_recovery(from: append_entries_reply::Reader<'_>) -> Result<Message, 
     }
     let is_leader = round & IS_LEADER != 0;
     let is_only_peer = round & IS_ONLY_PEER != 0;
-    let answer = RecoveryAnswer { term, last: entry, is_leader, is_only_peer };
+    let is_recovering = round & IS_RECOVERING != 0;
+    let answer = RecoveryAnswer { term, last: entry, is_leader, is_only_peer, is_recovering };
     Ok(Message::RecoveryAnswer { nonce, answer })
 }

@@ -22,22 +22,13 @@ use std::time::Duration;
 use crate::context::Context;
 use kvraft_consensus::roster::{Absence, Change, Member, Roster};
 use kvraft_consensus::{Consensus, Input, MembershipChange, Status};
-use kvraft_known_bugs::{Bug, RepairBug};
+use kvraft_known_bugs::{Bug, EnabledBug, RepairBug};
 use kvraft_types::{Instant, RequestId};
 
 /// Time after its last message during which a member counts as reachable. The longer of the
 /// duration and the number of heartbeats applies.
 const CONTACT_TIMEOUT: Duration = Duration::from_secs(1);
 const CONTACT_HEARTBEATS: u32 = 3;
-
-/// Bugs of the core that need a change which begins on a leader without a quorum. The wait for
-/// responses would hide them.
-const HIDDEN_BUGS: [Bug; 4] = [
-    Bug::SingleServerChange,
-    Bug::JointIgnoresOld,
-    Bug::TruncationKeepsConfiguration,
-    Bug::LearnerRefusesVote,
-];
 
 /// Reason why a change does not begin now.
 pub enum Objection {
@@ -95,9 +86,7 @@ impl QuorumGuard {
         let since = match self.held.take_if(|held| held.ticket == ticket) {
             Some(held) => held.since,
             None if self.held.is_some() => return Err(Objection::Busy),
-            None if HIDDEN_BUGS.iter().any(|bug| cx.options.consensus.bugs.is(*bug)) => {
-                Instant::default()
-            }
+            None if would_hide_bug(cx.options.consensus.bugs) => Instant::default(),
             None => cx.now,
         };
         let status = core.status();
@@ -127,6 +116,15 @@ impl QuorumGuard {
                 .push_back(Input::ChangeMembership { ticket: *ticket, changes: changes.clone() });
         }
     }
+}
+
+/// True for the known bugs of the core that need a change which begins on a leader without a
+/// quorum. The wait for responses would hide them.
+fn would_hide_bug(bugs: EnabledBug) -> bool {
+    bugs.is(Bug::SingleServerChange)
+        || bugs.is(Bug::JointIgnoresOld)
+        || bugs.is(Bug::TruncationKeepsConfiguration)
+        || bugs.is(Bug::LearnerRefusesVote)
 }
 
 fn change_of_voters(change: &MembershipChange) -> Option<Change> {

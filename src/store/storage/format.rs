@@ -134,8 +134,9 @@
 //! write. The writer leaves room for a seal, so data that reaches the end of the file shows that
 //! the file was shortened. And a [marker](crate::required_end) records how far the log went.
 //!
-//! Known limitation: a loss stays undetected here if the file keeps its unused space, and if the
-//! marker does not cover the lost groups, because it lags after a crash or was lost with them.
+//! Known limitation: a loss stays undetected here if the marker does not cover the lost groups,
+//! because it lags after a crash or was lost with them. The file must also keep its unused space,
+//! or be a first or healed segment that is cut exactly at the end of a group.
 
 mod segment_header;
 

@@ -294,6 +294,17 @@ impl<D: Disk> SegmentLog<D> {
         }
     }
 
+    /// Returns true if a repair has [set files aside](crate::set_aside).
+    pub fn has_set_aside(&self) -> bool {
+        !self.set_aside.is_empty()
+    }
+
+    /// Deletes the files that are set aside, in the background.
+    pub fn delete_set_aside(&mut self) {
+        self.set_aside.drain(..).for_each(|file| self.snapshots.background.delete(file));
+        self.start_background();
+    }
+
     /// Returns the numbers of segments begun and deleted since the start.
     pub fn segment_turnover(&self) -> (u64, u64) {
         (self.writer.segment_changes, self.segment_deletions)

@@ -21,11 +21,11 @@ use super::log::SegmentLog;
 use super::metadata::LogMetadata;
 use super::recovery::{self, RecoveredLog, read_until_damage, segment_files};
 use super::required_end::newest_sequence;
+use super::salvage;
 use super::segment_discovery::{FoundSegment, read_header};
 use super::segments::ActiveSegment;
 use super::snapshot_discovery::SnapshotDiscovery;
 use super::startup::list;
-use super::{salvage, set_aside};
 use kvraft_types::LogIndex;
 
 /// Log as a start finds it.
@@ -56,7 +56,7 @@ pub fn open<D: Disk>(
         Err(error) => return Err(error),
     };
     let (mut log, recovered) = SegmentLog::from_recovered(disk, identity, options, found);
-    if set_aside::exists(&log) && !log.is_damaged {
+    if log.has_set_aside() && !log.is_damaged {
         salvage::note_end(&mut log);
     }
     Ok(OpenedLog { is_damaged: log.is_damaged, log, recovered, lost_end })

@@ -9,7 +9,7 @@
 //!
 //! The files that such a repair replaces are renamed to `NAME.before-repair-N`, which needs no
 //! space. N is the sequence of the healed segment. Only a [salvage](crate::salvage) reads them, and
-//! the replica [deletes](delete) them once it has caught up.
+//! the replica [deletes](crate::SegmentLog::delete_set_aside) them once it has caught up.
 //!
 //! A crash may come between the healed segment and the renames. So an empty file announces them
 //! before that segment gets its name, and the next start finishes them.
@@ -18,7 +18,6 @@ use std::collections::BTreeSet;
 
 use super::disk::{Disk, FileName, Operation};
 use super::error::LogError;
-use super::log::SegmentLog;
 use super::startup::{delete_durably, list};
 use super::whole_segment::create_afresh;
 
@@ -74,15 +73,4 @@ pub(crate) fn finish(
 /// Returns the names of the files that are set aside.
 pub(crate) fn find(disk: &mut impl Disk) -> Result<Vec<FileName>, LogError> {
     Ok(list(disk)?.into_iter().map(|(name, _)| name).filter(|name| is_set_aside(name)).collect())
-}
-
-/// Returns true if `log` has files that are set aside.
-pub fn exists(log: &SegmentLog<impl Disk>) -> bool {
-    !log.set_aside.is_empty()
-}
-
-/// Deletes the files that are set aside, in the background.
-pub fn delete(log: &mut SegmentLog<impl Disk>) {
-    log.set_aside.drain(..).for_each(|file| log.snapshots.background.delete(file));
-    log.start_background();
 }

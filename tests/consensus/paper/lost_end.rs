@@ -198,6 +198,34 @@ fn a_leader_stays_while_it_gives_the_entries_back() {
 }
 
 #[test]
+fn a_majority_that_has_forgotten_a_term_does_not_revive_the_deposed_leader() {
+    let mut group = Group::new(3);
+    group.down = [1].into();
+    group.run(3_000);
+    let [leader] = group.leaders()[..] else { panic!("there is no leader") };
+    group.act(leader, |leader| leader.propose("unknown to server 1"));
+
+    group.lose_end(2);
+    group.lose_end(3);
+    group.down.clear();
+    group.run(100);
+    assert_eq!(group.leaders(), [1]);
+    group.act(1, Server::read);
+    group.run(3_000);
+    assert!(group.is_recovering(2) && group.is_recovering(3));
+    assert_eq!(group.server(1).served, []);
+}
+
+#[test]
+fn two_of_five_voters_recover_at_once() {
+    let mut group = Group::new(5);
+    group.lose_end(2);
+    group.lose_end(3);
+    group.run(1_000);
+    assert!(!group.is_recovering(2) && !group.is_recovering(3));
+}
+
+#[test]
 fn it_does_not_repeat_a_vote_that_only_the_candidate_knows() {
     let mut group = Group::new(5);
     group.down = [1, 3, 4].into();

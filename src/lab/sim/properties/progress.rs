@@ -13,3 +13,11 @@ pub static RULE: Rule = Rule {
     says: "with a majority up and connected, writes through every live node are acknowledged, and \
            all replicas become equal, within a bounded time",
 };
+
+/// Rule whose violation ends the progress of a cluster with a stable leader.
+pub static CHECK_QUORUM: Rule = Rule {
+    name: "check-quorum",
+    section: "dissertation, §6.2",
+    says: "a leader that has not heard from a majority of voters that count within an election \
+           timeout steps down",
+};

@@ -10,16 +10,9 @@
 
 use std::time::Duration;
 
-use crate::properties::{PropertyResult, Rule};
+use crate::properties::PropertyResult;
+use crate::properties::progress::CHECK_QUORUM;
 use kvraft_types::{Instant, NodeId};
-
-/// Rule that this module checks.
-pub static RULE: Rule = Rule {
-    name: "check-quorum",
-    section: "dissertation, §6.2",
-    says: "a leader that has not heard from a majority of voters that count within an election \
-           timeout steps down",
-};
 
 /// Time limit: one or two election timeouts on the slowest clock.
 const STEP_DOWN_TIMEOUT: Duration = Duration::from_millis(1_500);
@@ -30,7 +23,7 @@ pub fn leads_since(id: NodeId, since: Instant, now: Instant) -> PropertyResult {
     if now.since(since) <= STEP_DOWN_TIMEOUT {
         return Ok(());
     }
-    RULE.violated(format!(
+    CHECK_QUORUM.violated(format!(
         "node {id} still acts as leader, but another node has led a newer term for {:?}",
         now.since(since)
     ))

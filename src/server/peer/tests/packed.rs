@@ -69,8 +69,15 @@ fn measurements() -> Vec<(Message, Message)> {
 fn recovery() -> Vec<(Message, Message)> {
     let nonce = 0x00ff_eedd_ccbb_aa99;
     let last = (Term(3), LogIndex(9));
-    let of_leader = RecoveryAnswer { term: Term(4), last, is_leader: true, is_only_peer: false };
+    let of_leader = RecoveryAnswer {
+        term: Term(4),
+        last,
+        is_leader: true,
+        is_only_peer: false,
+        is_recovering: false,
+    };
     let of_peer = RecoveryAnswer { is_leader: false, is_only_peer: true, ..of_leader };
+    let of_damaged = RecoveryAnswer { is_leader: false, is_recovering: true, ..of_leader };
     let reply = |round, result| Message::AppendEntriesReply { term: Term(0), round, result };
     let conflict =
         AppendResult::Conflict { rejected: LogIndex(4), term: Term(3), index: LogIndex(9) };
@@ -83,6 +90,10 @@ fn recovery() -> Vec<(Message, Message)> {
         (
             Message::RecoveryAnswer { nonce, answer: of_peer },
             reply(0x02ff_eedd_ccbb_aa99, conflict),
+        ),
+        (
+            Message::RecoveryAnswer { nonce, answer: of_damaged },
+            reply(0x08ff_eedd_ccbb_aa99, conflict),
         ),
         (Message::Reminder { term: Term(4), entry: last }, reply(0x0400_0000_0000_0000, conflict)),
     ]

@@ -7,7 +7,7 @@ use crate::start_barrier::StartBarrier;
 use crate::{Fatal, Observation, Output};
 use kvraft_consensus::{Consensus, Effect, Entry, Input, Payload, Persist};
 use kvraft_kv::auth::EntryResult;
-use kvraft_storage::{Disk, LogEvent, set_aside};
+use kvraft_storage::{Disk, LogEvent};
 
 impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
     pub(super) fn step(&mut self, input: Input<C>) {
@@ -128,8 +128,8 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
             self.router.answer_reads(&mut self.cx);
             self.cx.inputs.push_back(Input::Applied { index });
         }
-        if set_aside::exists(&self.log) && self.has_caught_up() {
-            set_aside::delete(&mut self.log);
+        if self.log.has_set_aside() && self.has_caught_up() {
+            self.log.delete_set_aside();
         }
     }
 

@@ -6,7 +6,7 @@ use super::*;
 use crate::lost_end::{self, give_up};
 use crate::memory_disk::replace_file;
 use crate::salvage::{EntryId, Salvage, noted_end};
-use crate::set_aside::{self, MAX_REPAIRS, is_set_aside};
+use crate::set_aside::{MAX_REPAIRS, is_set_aside};
 use kvraft_known_bugs::{EnabledBug, RepairBug};
 
 const COMMANDS: u64 = 30;
@@ -78,7 +78,7 @@ fn entries_behind_a_lost_end_survive_a_power_cut_at_every_step_of_the_repair() {
             disk.power_off_after(steps);
             is_done = repair(&disk, tiny()).is_ok();
             disk.crash(crash);
-            assert!(set_aside::exists(&repair(&disk, tiny()).unwrap()));
+            assert!(repair(&disk, tiny()).unwrap().has_set_aside());
             assert!(salvage_of(&disk).contains(LAST), "{steps}, {crash:?}");
         }
         if is_done {
@@ -112,7 +112,7 @@ fn repeated_repairs_keep_the_first_files_and_a_bounded_number_of_others() {
     let mut log = repair(&disk, tiny()).unwrap();
     assert_eq!(names(&disk, is_set_aside).len(), segments + MAX_REPAIRS - 1);
     assert!(salvage_of(&disk).contains(LAST));
-    set_aside::delete(&mut log);
+    log.delete_set_aside();
     settle(&mut log, Instant::from_millis(1)).unwrap();
     assert_eq!(names(&disk, is_set_aside), [""; 0]);
 }
