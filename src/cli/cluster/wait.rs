@@ -6,12 +6,12 @@ use super::{status, surveyed};
 use crate::Global;
 use crate::common::job::{Job, Needs};
 use crate::common::units::parse_positive_duration;
-use crate::failure::{CommandResult, Exit, Failure, explanation};
+use crate::failure::{CommandResult, Exit, Failure};
 use crate::output::{self, Format, Progress};
 use kvraft_config::{HostPort, PEER_PORT};
 use kvraft_consensus::roster::Change;
 use kvraft_control::{ClusterStatus, SupervisorClient};
-use kvraft_handle::{StatusView, Unready, WaitError};
+use kvraft_handle::StatusView;
 use kvraft_supervisor::launch::Until;
 use kvraft_types::NodeId;
 
@@ -69,19 +69,7 @@ async fn run(global: &Global, command: Wait) -> CommandResult {
         return Ok(0);
     }
     let until = if command.leader { Until::Leader } else { Until::Ready };
-    let view = match cluster.wait(until, command.timeout).await {
-        Ok(view) => view,
-        Err(WaitError::Failed(failure)) => return Err(failure),
-        Err(WaitError::Unready(unready)) => {
-            let Unready { failure, last } = *unready;
-            return Err(match last.map(|view| view.diagnose(cluster)) {
-                Some((diagnosis, Some(remedy))) => {
-                    explanation::with_diagnosis(global, failure, &diagnosis, remedy)
-                }
-                _ => failure.suggest("check the nodes", global.command("cluster status")),
-            });
-        }
-    };
+    let view = cluster.wait(until, command.timeout).await?;
     match global.output {
         Format::Table => output::line(describe_leader(&view))?,
         Format::Json | Format::Name => status::print_view(global, &view)?,

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use super::{Cause, Exit, Failure, request, silent_supervisor};
 use crate::Global;
-use kvraft_advice::Advice;
 use kvraft_client::{CauseKind, ClientError};
 use kvraft_diagnosis::Diagnosis;
 use kvraft_etcd_client::Reason;
@@ -49,34 +48,14 @@ async fn explain_by_state(global: &Global, failure: Failure) -> Failure {
     };
     let is_request = matches!(failure.cause, Cause::Request(_) | Cause::EtcdCall(_));
     match cluster.remedy(&diagnosis) {
-        Some(remedy) if is_relevant => with_diagnosis(global, failure, &diagnosis, remedy),
+        Some(remedy) if is_relevant => {
+            failure.explained_by(diagnosis.lines(), remedy, &global.kvctl())
+        }
         None if is_relevant && is_request => {
             failure.next("the cluster shows no problem now; a longer --timeout may help")
         }
         _ => failure,
     }
-}
-
-/// The remedy comes first, because the command's own hints need a working cluster.
-pub fn with_diagnosis(
-    global: &Global,
-    mut failure: Failure,
-    diagnosis: &Diagnosis,
-    remedy: Advice,
-) -> Failure {
-    let status = [global.command("cluster status")];
-    failure.hints.retain(|hint| hint.commands != status);
-    add_lines(failure, diagnosis, remedy)
-}
-
-fn add_lines(mut failure: Failure, diagnosis: &Diagnosis, remedy: Advice) -> Failure {
-    for line in diagnosis.lines() {
-        if !failure.message.contains(&line) {
-            failure.message += &format!("\n       {line}");
-        }
-    }
-    failure.hints.insert(0, remedy);
-    failure.caused_by(Cause::Explained)
 }
 
 fn lacks_space(cause: &Cause) -> bool {
@@ -104,7 +83,7 @@ async fn explain_lack_of_space(cluster: &ClusterHandle, failure: Failure) -> Fai
         && diagnosis.blames_a_disk()
         && let Some(remedy) = observed.remedy(&diagnosis)
     {
-        return add_lines(failure, &diagnosis, remedy);
+        return failure.explained_by(diagnosis.lines(), remedy, &cluster.selection().kvctl);
     }
     failure.next(cluster.space_remedy().await)
 }

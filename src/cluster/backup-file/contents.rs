@@ -6,7 +6,6 @@ use std::{fmt, io};
 
 use serde::Serialize;
 
-use super::caveat::Caveat;
 use super::source::Source;
 use kvraft_etcd_snapshot::EtcdFacts;
 use kvraft_failure::Failure;
@@ -97,12 +96,16 @@ impl Contents {
 }
 
 impl Summary {
-    pub fn caveat(&self) -> Option<Caveat> {
-        self.etcd.as_ref().is_some_and(|etcd| !etcd.has_checksum).then_some(Caveat::NoChecksum)
+    /// Returns a warning about a usable backup.
+    pub fn caveat(&self) -> Option<&'static str> {
+        self.etcd.as_ref().is_some_and(|etcd| !etcd.has_checksum).then_some(
+            "the file has no checksum, so damage can go unnoticed, and a copy of member/snap/db \
+             can lack the latest writes: prefer `snapshot save`",
+        )
     }
 
     /// Returns what [`Contents::write_for_etcd`] loses. Authentication may be lost only on request.
-    pub fn check_conversion(&self, drops_auth: bool) -> Result<Option<Caveat>, Failure> {
+    pub fn check_conversion(&self, drops_auth: bool) -> Result<Option<&'static str>, Failure> {
         if self.etcd.is_some() || drops_auth {
             return Ok(None);
         }
@@ -112,7 +115,7 @@ impl Summary {
             return Err(Failure::failed(why)
                 .next("pass --drop-auth, and add the users to etcd before clients can reach it"));
         }
-        Ok((self.users + self.roles > 0).then_some(Caveat::LosesUsers))
+        Ok((self.users + self.roles > 0).then_some("users and roles are not converted"))
     }
 }
 

@@ -5,7 +5,6 @@
 //! so nothing is unpacked to a disk, and a copy in memory has a limit.
 
 mod archive;
-mod caveat;
 mod contents;
 mod memory_copy;
 mod passphrase;
@@ -14,7 +13,6 @@ mod retention;
 mod source;
 mod stream;
 
-pub use caveat::Caveat;
 pub use contents::{Contents, Summary};
 pub use memory_copy::memory_file;
 pub use passphrase::read_passphrase;

@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::archive::ArchiveSearch;
-use super::caveat::Caveat;
 use super::memory_copy::MemoryCopy;
 use super::passphrase::read_passphrase;
 use super::progress::BytesRead;
@@ -81,8 +80,9 @@ impl Source {
         Ok(Source { given: path.to_owned(), copy, is_passphrase_unused })
     }
 
-    pub fn caveat(&self) -> Option<Caveat> {
-        self.is_passphrase_unused.then(|| Caveat::NotEncrypted(self.given.clone()))
+    /// Returns a warning if a passphrase was given for a file that needs none.
+    pub fn caveat(&self) -> Option<String> {
+        self.is_passphrase_unused.then(|| format!("{} is not encrypted", self.given.display()))
     }
 
     /// Returns the format that the beginning of the snapshot shows, even if the rest is damaged.

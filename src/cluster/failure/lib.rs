@@ -25,7 +25,7 @@ mod tests;
 use std::fmt::{self, Display};
 use std::io;
 
-use kvraft_advice::{Advice, Command};
+use kvraft_advice::{Advice, Command, Kvctl};
 use kvraft_client::ClientError;
 use kvraft_etcd_client::AuthError;
 
@@ -128,6 +128,20 @@ impl Failure {
     #[must_use]
     pub fn caused_by(self, cause: Cause) -> Failure {
         Failure { cause, ..self }
+    }
+
+    /// Adds the `lines` of a diagnosis, which replace the hint to look at the status. The `remedy`
+    /// comes first, because the command's own hints need a working cluster.
+    #[must_use]
+    pub fn explained_by(mut self, lines: Vec<String>, remedy: Advice, kvctl: &Kvctl) -> Failure {
+        for line in lines {
+            if !self.message.contains(&line) {
+                self.message += &format!("\n       {line}");
+            }
+        }
+        self.hints.retain(|hint| hint.commands != [kvctl.command("cluster status")]);
+        self.hints.insert(0, remedy);
+        self.caused_by(Cause::Explained)
     }
 
     /// Records the refusal of access control that has caused the failure, if one has.

@@ -67,7 +67,7 @@ pub use kvraft_store_client::messages::key_value;
 pub use operator::{Operator, ProgressLine};
 pub use selection::{Selection, check_schemes};
 pub use trial_scope::{KeyAccess, TrialScope};
-pub use view::{StatusView, SupervisorView, Unready, WaitError};
+pub use view::{StatusView, SupervisorView};
 
 /// The cluster of one command.
 pub struct ClusterHandle {
@@ -258,7 +258,7 @@ impl ClusterHandle {
     }
 
     /// Waits for a leader, or until every node is ready.
-    pub async fn wait(&self, until: Until, timeout: Duration) -> Result<StatusView, WaitError> {
+    pub async fn wait(&self, until: Until, timeout: Duration) -> Result<StatusView, Failure> {
         view::wait(self, until, timeout).await
     }
 

@@ -6,7 +6,6 @@ use tokio::time::sleep;
 
 use super::etcd_cluster::EtcdCluster;
 use super::{ClusterHandle, Kind, supervision};
-use kvraft_advice::Advice;
 use kvraft_config::Endpoint;
 use kvraft_control::{ClusterStatus, SupervisorClient};
 use kvraft_diagnosis::Diagnosis;
@@ -27,20 +26,6 @@ pub enum StatusView {
     Surveyed(Survey, HealthReport),
 }
 
-impl StatusView {
-    /// Returns the diagnosis of `cluster`, and its remedy unless the cluster is healthy.
-    pub fn diagnose(&self, cluster: &ClusterHandle) -> (Diagnosis, Option<Advice>) {
-        let (diagnosis, store) = match self {
-            StatusView::Reported(status) => (Diagnosis::of(status), cluster.store()),
-            StatusView::Surveyed(survey, health) => {
-                (Diagnosis::of_health(health), Store::ForeignEtcd(Some(survey)))
-            }
-        };
-        let remedy = diagnosis.remedy(&cluster.selection.kvctl, store, cluster.access());
-        (diagnosis, remedy)
-    }
-}
-
 /// State of a client's cluster, as the supervisor on this machine reports it.
 #[derive(Debug)]
 pub enum SupervisorView {
@@ -48,21 +33,6 @@ pub enum SupervisorView {
     Elsewhere,
     Silent,
     Report(Box<ClusterStatus>),
-}
-
-#[derive(Debug, thiserror::Error)]
-pub enum WaitError {
-    #[error("{}", .0.failure)]
-    Unready(Box<Unready>),
-    #[error(transparent)]
-    Failed(#[from] Failure),
-}
-
-/// Cluster that has not reached a state.
-#[derive(Debug)]
-pub struct Unready {
-    pub failure: Failure,
-    pub last: Option<StatusView>,
 }
 
 pub async fn observe(cluster: &ClusterHandle) -> Result<StatusView, Failure> {
@@ -100,20 +70,36 @@ pub async fn wait(
     cluster: &ClusterHandle,
     until: Until,
     timeout: Duration,
-) -> Result<StatusView, WaitError> {
+) -> Result<StatusView, Failure> {
     if let Kind::ForeignEtcd(etcd) = &cluster.kind {
         let _progress = cluster.operator.begin(activity(until));
-        return wait_for_members(etcd, until, timeout).await;
+        return wait_for_members(cluster, etcd, until, timeout).await;
     }
     let supervisor = cluster.supervisor().await?;
     let _progress = cluster.operator.begin(activity(until));
     match launch::wait_for(&supervisor, timeout, |it| launch::is_reached(until, it)).await {
         Ok(status) => Ok(StatusView::Reported(Box::new(status))),
-        Err(error) => Err(WaitError::Unready(Box::new(Unready {
-            failure: error.into(),
-            last: supervisor.status().await.ok().map(|it| StatusView::Reported(it.into())),
-        }))),
+        Err(error) => {
+            let diagnosis = supervisor.status().await.ok().map(|status| Diagnosis::of(&status));
+            Err(explain(cluster, error.into(), diagnosis, cluster.store()))
+        }
     }
+}
+
+/// Adds the last known state of a cluster that has not become ready.
+fn explain(
+    cluster: &ClusterHandle,
+    failure: Failure,
+    diagnosis: Option<Diagnosis>,
+    store: Store<'_>,
+) -> Failure {
+    let kvctl = &cluster.selection.kvctl;
+    if let Some(diagnosis) = diagnosis
+        && let Some(remedy) = diagnosis.remedy(kvctl, store, cluster.access())
+    {
+        return failure.explained_by(diagnosis.lines(), remedy, kvctl);
+    }
+    failure.suggest("check the nodes", kvctl.command("cluster status"))
 }
 
 fn activity(until: Until) -> &'static str {
@@ -124,10 +110,11 @@ fn activity(until: Until) -> &'static str {
 }
 
 async fn wait_for_members(
+    cluster: &ClusterHandle,
     etcd: &EtcdCluster,
     until: Until,
     timeout: Duration,
-) -> Result<StatusView, WaitError> {
+) -> Result<StatusView, Failure> {
     let mut why = None;
     let mut last = None;
     let poll = async {
@@ -139,7 +126,7 @@ async fn wait_for_members(
                         return Ok(StatusView::Surveyed(survey, health));
                     }
                     why = Some(health.describe_problems());
-                    last = Some(StatusView::Surveyed(survey, health));
+                    last = Some((survey, health));
                 }
                 Err(Failure { cause: Cause::EtcdCall(error), .. })
                     if error.kind != kvraft_etcd_client::Kind::Refused =>
@@ -147,7 +134,7 @@ async fn wait_for_members(
                     why = Some(error.to_string());
                     last = None;
                 }
-                Err(error) => return Err(error.into()),
+                Err(error) => return Err(error),
             }
             sleep(POLL_INTERVAL).await;
         }
@@ -157,5 +144,7 @@ async fn wait_for_members(
     }
     let why = why.map_or(String::new(), |why| format!(": {why}"));
     let failure = Failure::no_quorum(format!("timed out {}{why}", activity(until)));
-    Err(WaitError::Unready(Box::new(Unready { failure, last })))
+    let (survey, health) = last.unzip();
+    let diagnosis = health.as_ref().map(Diagnosis::of_health);
+    Err(explain(cluster, failure, diagnosis, Store::ForeignEtcd(survey.as_ref())))
 }

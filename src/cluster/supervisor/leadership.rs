@@ -95,10 +95,7 @@ impl Leadership {
 
     /// Returns the nodes, the voters and the leader.
     pub fn view(&self) -> ClusterView {
-        let all = self.nodes.ids();
-        let newest = self.nodes.reports().max_by_key(|report| (report.term, report.commit_index));
-        let voters = newest.map_or_else(|| all.clone(), |it| it.voters.iter().copied().collect());
-        ClusterView { all, voters, leader: self.current(), progress: self.progress() }
+        ClusterView { progress: self.progress(), ..self.status_before_judgement().view() }
     }
 
     /// Returns the latest known term, leader and commit index.

@@ -58,7 +58,19 @@ impl<C: SimulatedCore> Simulation<C> {
         let (Some(order), true) = (order, node.is_up() && node.paused == 0) else { return Ok(()) };
         // Clients' request ids count up from zero, operators' ids down from the maximum.
         let ticket = RequestId(u64::MAX - self.steps);
+        if let AdminRequest::ChangeMembership { .. } = order {
+            self.undecided_changes.insert(ticket, self.now + TIMEOUT);
+        }
         self.turn(node_index, Event::Order { ticket, order, timeout: TIMEOUT })
+    }
+
+    /// Waits while a leader's guard holds a change, so that the next configuration is known.
+    pub(crate) fn await_decisions(&mut self) -> PropertyResult {
+        let deadline = self.undecided_changes.values().copied().max();
+        if let Some(deadline) = deadline.filter(|deadline| *deadline > self.now) {
+            self.run(deadline, |simulation| simulation.undecided_changes.is_empty())?;
+        }
+        Ok(())
     }
 
     /// Translates a request into membership changes, based on the leader's configuration.
@@ -108,6 +120,7 @@ impl<C: SimulatedCore> Simulation<C> {
         let (Observation::Asked(persist), true) = (seen, node.leads) else { return Ok(()) };
         for entry in &persist.entries {
             let Payload::Configuration(joint) = &entry.payload else { continue };
+            self.undecided_changes.clear();
             if joint.outgoing.is_empty() {
                 continue;
             }
@@ -159,6 +172,7 @@ impl<C: SimulatedCore> Simulation<C> {
     pub fn order_done(&mut self, ticket: RequestId, result: &AdminResult) {
         let now = self.now;
         let request = u64::MAX - ticket.0;
+        self.undecided_changes.remove(&ticket);
         self.coverage.count(match result {
             AdminResult::Done(_) => CoverageEvent::OrderDone,
             AdminResult::Refused { .. } => CoverageEvent::OrderRefused,

@@ -56,6 +56,7 @@ impl<C: SimulatedCore> Simulation<C> {
             return Ok(());
         }
         self.await_repairs()?;
+        self.await_decisions()?;
         let down = self.minority();
         let ids: Vec<_> =
             down.iter().map(|node_index| self.nodes[*node_index].id.to_string()).collect();

@@ -101,6 +101,8 @@ pub struct Simulation<C: SimulatedCore> {
     /// Committed entries of which faults have left no copy. `None` while no damage has exceeded a
     /// minority.
     pub(crate) destroyed: Option<BTreeSet<LogIndex>>,
+    /// Changes of the members that no leader has begun or answered yet, each with its deadline.
+    pub(crate) undecided_changes: BTreeMap<RequestId, Instant>,
     pub properties: Properties<C>,
     pub coverage: Coverage,
     pub story: Trace,
@@ -166,6 +168,7 @@ impl<C: SimulatedCore> Simulation<C> {
             members: (LogIndex(0), initial),
             elected: Vec::new(),
             destroyed: None,
+            undecided_changes: BTreeMap::new(),
             told: BTreeMap::new(),
             commits: BTreeMap::new(),
             broadcasts: BTreeSet::new(),

@@ -5,13 +5,14 @@ use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
-use super::decryption::{Decryption, warn};
+use super::decryption::Decryption;
 use super::save::{check_replacement, persist, refuse_to_overwrite, temp_file_beside};
 use crate::Global;
 use crate::common::interrupt::Interrupt;
 use crate::common::job::{Job, Needs};
 use crate::common::units::short_size;
 use crate::failure::{CommandResult, Exit, Failure};
+use crate::output;
 use kvraft_backup_file::{Contents, Source, Summary};
 use kvraft_supervisor::backup::BackupInfo;
 use kvraft_types::Revision;
@@ -112,8 +113,8 @@ fn convert(
     drops_auth: bool,
 ) -> Result<std::io::Result<ConversionSummary>, Failure> {
     let contents = Contents::load(source)?;
-    warn(contents.summary.caveat());
-    warn(contents.summary.check_conversion(drops_auth)?);
+    contents.summary.caveat().into_iter().for_each(output::warn);
+    contents.summary.check_conversion(drops_auth)?.into_iter().for_each(output::warn);
     let written = contents
         .write_for_etcd(source, &mut output)
         .and_then(|bytes| output.sync_all().map(|()| bytes));

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use crate::failure::Failure;
 use crate::output::{self, Progress};
-use kvraft_backup_file::{Caveat, Source, input_length};
+use kvraft_backup_file::{Source, input_length};
 
 #[derive(Debug, clap::Args)]
 pub struct Decryption {
@@ -20,13 +20,7 @@ impl Decryption {
         let report = |bytes| progress.position(bytes);
         let source = Source::open(path, self.passphrase_file.as_deref(), report).await?;
         drop(progress);
-        warn(source.caveat());
+        source.caveat().into_iter().for_each(output::warn);
         Ok(source)
-    }
-}
-
-pub fn warn(caveat: Option<Caveat>) {
-    if let Some(caveat) = caveat {
-        output::warn(caveat.to_string());
     }
 }

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use serde::Serialize;
 
-use super::decryption::{Decryption, warn};
+use super::decryption::Decryption;
 use crate::Global;
 use crate::common::job::{Job, Needs};
 use crate::common::units::short_size;
@@ -53,7 +53,7 @@ async fn run(global: &Global, command: &Inspect) -> CommandResult {
     let source = command.decryption.open(&command.file).await?;
     let load = move || Contents::load(&source).map(|contents| contents.summary);
     let facts = super::with_progress("checking the snapshot", load).await??;
-    warn(facts.caveat());
+    facts.caveat().into_iter().for_each(output::warn);
     match global.output {
         Format::Json => {
             output::json(&SnapshotInspectOutput { file: &command.file, facts: &facts })?

@@ -162,8 +162,8 @@ async fn check_quorum(
     let down = list(roster.absent_voters().map(|member| member.node));
     let up = roster.members().iter().copied().filter(Member::counts).map(|member| member.node);
     let kvctl = &cluster.selection.kvctl;
-    let recovery =
-        [kvctl.command("cluster down"), kvctl.command("cluster recover").list("--from", up)];
+    let recover = kvctl.command("cluster recover").list("--from", up);
+    let recovery = [kvctl.command("cluster down"), recover];
     Err(lacks_quorum(&down)
         .caused_by(Cause::Explained)
         .next("start those members if they still have their data")

@@ -115,7 +115,7 @@ async fn rewrite(
 ) -> Result<Input, Failure> {
     restore.bump(&mut contents)?;
     if let Some(caveat) = contents.summary.check_conversion(restore.request.drops_auth)? {
-        restore.warn(&caveat.to_string());
+        restore.warn(caveat);
     }
     let summary = Some(contents.summary.clone());
     let write = move || {

@@ -138,7 +138,7 @@ impl<'a> Restore<'a> {
         let source = Source::open(file, passphrase_file.as_deref(), report).await?;
         drop(progress);
         if let Some(caveat) = source.caveat() {
-            self.warn(&caveat.to_string());
+            self.warn(&caveat);
         }
         let load = move || {
             let loaded = Contents::load(&source);
@@ -146,7 +146,7 @@ impl<'a> Restore<'a> {
         };
         let (source, loaded) = background::run(self.cluster, "checking the snapshot", load).await?;
         if let Some(caveat) = loaded.as_ref().ok().and_then(|contents| contents.summary.caveat()) {
-            self.warn(&caveat.to_string());
+            self.warn(caveat);
         }
         Ok((source, loaded))
     }
