@@ -23,7 +23,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 #[derive(Debug)]
 pub enum StatusView {
     Reported(Box<ClusterStatus>),
-    Surveyed(Survey, HealthReport),
+    Surveyed(Survey, Box<HealthReport>),
 }
 
 /// State of a client's cluster, as the supervisor on this machine reports it.
@@ -39,7 +39,7 @@ pub async fn observe(cluster: &ClusterHandle) -> Result<StatusView, Failure> {
     if let Kind::ForeignEtcd(etcd) = &cluster.kind {
         let survey = etcd.survey().await?;
         let health = judge(&survey, etcd.tls.as_ref()).await;
-        return Ok(StatusView::Surveyed(survey, health));
+        return Ok(StatusView::Surveyed(survey, Box::new(health)));
     }
     Ok(StatusView::Reported(Box::new(supervision::connect(cluster).await?.1)))
 }
@@ -123,7 +123,7 @@ async fn wait_for_members(
                 Ok(survey) => {
                     let health = judge(&survey, etcd.tls.as_ref()).await;
                     if health.is_ready || (until == Until::Leader && health.has_quorum()) {
-                        return Ok(StatusView::Surveyed(survey, health));
+                        return Ok(StatusView::Surveyed(survey, Box::new(health)));
                     }
                     why = Some(health.describe_problems());
                     last = Some((survey, health));

@@ -6,14 +6,16 @@
 use std::fs::File;
 use std::io;
 
-use rustix::fs::{FallocateFlags, IFlags, fallocate, fstatfs, ioctl_getflags, ioctl_setflags};
+use rustix::fs::{
+    FallocateFlags, FsWord, IFlags, fallocate, fstatfs, ioctl_getflags, ioctl_setflags,
+};
 
 /// File system type that `statfs` returns for Btrfs.
-const BTRFS: i64 = 0x9123_683e;
+const BTRFS: FsWord = 0x9123_683e;
 
 /// Returns true if Btrfs needs new space to overwrite a part of `file`.
 pub(super) fn is_copied_on_write(file: &File) -> bool {
-    fstatfs(file).is_ok_and(|system| system.f_type as i64 == BTRFS)
+    fstatfs(file).is_ok_and(|system| system.f_type == BTRFS)
         && ioctl_getflags(file).is_ok_and(|flags| !flags.contains(IFlags::NOCOW))
 }
 
