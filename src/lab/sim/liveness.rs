@@ -3,7 +3,7 @@
 //! First only a random majority runs, drawn from the seed, which shows that no single node is
 //! needed. Then all nodes run. In both phases, a write through every live node must be
 //! acknowledged. In the end, all replicas must be equal. None of this is required of a cluster
-//! with [too much damage](super::damage_limit).
+//! with too much damage: see `damage_limit.rs`.
 //!
 //! Raft guarantees progress only if messages take much less time than an election timeout (paper
 //! §5.6). A bare majority needs all of its links, so a single late message deposes the leader. The
