@@ -97,7 +97,8 @@ pub fn leader(survey: &Survey) -> Result<NodeId, Failure> {
 pub fn voter(survey: &Survey, excluded: Option<NodeId>) -> Result<&Contact, Failure> {
     let others = survey.voters().filter(|it| Some(it.node()) != excluded);
     // A member that is cut off keeps its old term, and at first its claim to lead.
-    let best = others.max_by_key(|it| (it.status.raft_term, it.leads(), it.status.raft_index));
+    let best =
+        others.max_by_key(|voter| (voter.status.raft_term, voter.leads(), voter.status.raft_index));
     let whom = if excluded.is_some() { "other voter" } else { "voter" };
     best.ok_or_else(|| Failure::no_quorum(format!("no {whom} of this etcd answers")))
 }

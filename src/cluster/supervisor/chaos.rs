@@ -297,7 +297,9 @@ impl Faults {
     fn release(&self, id: NodeId, test: Test, why: &'static str) {
         let holds = |fault: &Fault| !self.is_pending(fault) && test(&fault.effects_on(id));
         if self.cluster.state().chaos.faults.iter().any(holds) {
-            self.revise(why, |it| if holds(it) { without_node(it, id) } else { Some(it.clone()) });
+            self.revise(why, |fault| {
+                if holds(fault) { without_node(fault, id) } else { Some(fault.clone()) }
+            });
             self.effects.enforce(id);
             self.cluster.mark_dirty();
         }

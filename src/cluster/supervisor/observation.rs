@@ -29,7 +29,8 @@ impl Leadership {
         // Operators must notice a drill by its effects.
         let visible = || state.chaos.active().filter(|fault| !fault.blind);
         let ids = visible().map(|fault| fault.id);
-        let faults = BTreeSet::from_iter(ids.chain(state.clients.active().map(|it| it.id))).len();
+        let faults =
+            BTreeSet::from_iter(ids.chain(state.clients.active().map(|fault| fault.id))).len();
         let table = self.nodes.table.borrow();
         let mut status = ClusterStatus::new(self.cluster.config().id, state.http);
         status.name = self.cluster.config().name.to_string();

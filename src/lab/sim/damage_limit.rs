@@ -1,4 +1,4 @@
-//! What a cluster promises when several of its nodes are damaged, and the check of its last copies.
+//! The promises of a cluster with several damaged nodes, and the check of its last copies.
 //!
 //! # The problem
 //! Damage can destroy the last copy of an entry, or leave too few voters to elect a leader. The

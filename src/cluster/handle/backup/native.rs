@@ -218,7 +218,7 @@ async fn copy(
         progress.copied(offset);
     }
     check.finish().map_err(damaged)?;
-    encoder.iter_mut().try_for_each(|it| sink.push(&it.end())).map_err(unwritable)?;
+    encoder.iter_mut().try_for_each(|encoder| sink.push(&encoder.end())).map_err(unwritable)?;
     sink.finish().map_err(unwritable)?;
     Ok(facts)
 }
