@@ -10,8 +10,11 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use bytes::Bytes;
 use serde::Deserialize;
 use tokio::sync::{Mutex, MutexGuard};
+use tokio::task::{JoinHandle, spawn_local};
+use tokio::time::timeout_at;
 
 use crate::condition::{self, SharedCondition};
 use crate::faults::Faults;
@@ -36,6 +39,10 @@ const STARTUP_TIMEOUT: Duration = Duration::from_millis(200);
 /// Times for which answers are reused. A scrape costs etcd about 15 ms.
 const STATUS_INTERVAL: Duration = Duration::from_millis(50);
 pub const SCRAPE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Time for which a status waits for a scrape, and for which the scrape then continues alone.
+const SCRAPE_WAIT: Duration = Duration::from_millis(200);
+const SCRAPE_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub struct Member {
     pub client: SocketAddr,
@@ -64,6 +71,26 @@ pub struct Observation {
     served_before: ServedRequests,
     asked: Option<Instant>,
     scraped: Option<Instant>,
+    /// Scrape in progress, and the time until which callers wait for it.
+    scraping: Option<(JoinHandle<Result<Bytes>>, Instant)>,
+}
+
+impl Observation {
+    /// Renews the metrics, if etcd reports them soon. They are its most expensive page, so a busy
+    /// member that serves its clients would look dead if its status had to wait for them.
+    async fn scrape(&mut self, client: SocketAddr) {
+        let (task, deadline) = self.scraping.get_or_insert_with(|| {
+            let task = spawn_local(fetch(client, "/metrics", None, SCRAPE_TIMEOUT));
+            (task, Instant::now() + SCRAPE_WAIT)
+        });
+        let Ok(ended) = timeout_at((*deadline).into(), task).await else { return };
+        self.scraping = None;
+        if let Ok(Ok(text)) = ended {
+            let metrics = Metrics::parse(String::from_utf8_lossy(&text).into_owned());
+            self.served_before = std::mem::replace(&mut self.metrics, metrics).served;
+            self.scraped = Some(Instant::now());
+        }
+    }
 }
 
 #[derive(Default, Deserialize)]
@@ -151,11 +178,9 @@ impl Member {
         }
         seen.raft = serde_json::from_slice::<DebugVariables>(&variables?)?.raft;
         if is_due(seen.scraped, SCRAPE_INTERVAL) {
-            let text = fetch(self.client, "/metrics", None, TIMEOUT).await?;
-            let metrics = Metrics::parse(String::from_utf8(text.into())?);
-            seen.served_before = std::mem::replace(&mut seen.metrics, metrics).served;
-            seen.scraped = Some(Instant::now());
+            seen.scrape(self.client).await;
         }
+        anyhow::ensure!(seen.scraped.is_some(), "etcd has not reported its metrics yet");
         seen.asked = Some(Instant::now());
         Ok(seen)
     }
