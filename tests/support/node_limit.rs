@@ -10,6 +10,8 @@ use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
+use super::Kind;
+
 const NODES_PER_CORE: usize = 12;
 
 /// Further cores do not help, because all nodes share one disk.
@@ -34,6 +36,11 @@ pub fn reserve(nodes: usize) {
             reserved.get_or_init(|| lock_slots(nodes.min(limit())));
         });
     }
+}
+
+/// Returns the slots that a cluster needs. A member of etcd has a sidecar, and costs twice as much.
+pub fn slots(kind: Kind, nodes: u32) -> usize {
+    nodes as usize * if kind.is_etcd() { 2 } else { 1 }
 }
 
 /// Reserves the slots of a whole core, for a test that keeps its nodes busy.

@@ -14,8 +14,9 @@ use tokio::sync::oneshot;
 use super::agreement::{Allowance, Load, Rig};
 use super::alarms::{fill, raise_corrupt};
 use super::witness::{Served, try_all};
+use crate::support::cluster::Builder;
 use crate::support::http::{HttpClient, metric};
-use crate::support::{Kind, TestCluster, block_on, wait_until};
+use crate::support::{Kind, TestCluster, block_on, node_limit, wait_until};
 use kvraft_chaos::FaultKind;
 use kvraft_chaos::catalog::Layer;
 
@@ -92,6 +93,12 @@ fn size_of(kind: Kind) -> u32 {
     if kind == Kind::Byzantine { 4 } else { 3 }
 }
 
+/// Returns a builder for a cluster that Prometheus and several clients keep busy.
+fn monitored_cluster(kind: Kind) -> Builder {
+    node_limit::reserve(node_limit::slots(kind, size_of(kind)) + 3);
+    TestCluster::builder(kind, size_of(kind))
+}
+
 fn try_faults<'a>(rig: &Rig, faults: impl IntoIterator<Item = &'a str>) {
     for fault in faults {
         let injected = rig.cluster.run(&format!("chaos {fault}"));
@@ -155,7 +162,7 @@ fn try_alarms(rig: &Rig) {
 }
 
 fn try_overloads(kind: Kind, load: Load) {
-    let builder = || TestCluster::builder(kind, size_of(kind)).in_memory();
+    let builder = || monitored_cluster(kind).in_memory();
     try_alarms(&Rig::monitored(builder().quota(2 << 20).start(), load));
 
     let rig = Rig::monitored(builder().start(), load);
@@ -199,7 +206,7 @@ macro_rules! cases {
             use super::*;
 
             fn walk(group: Group) {
-                let builder = TestCluster::builder(Kind::$kind, size_of(Kind::$kind));
+                let builder = monitored_cluster(Kind::$kind);
                 try_faults(&Rig::monitored(builder.start(), Load::$load), group.faults());
             }
 
