@@ -29,7 +29,7 @@ pub fn read_file(path: &Path, limit: u64) -> io::Result<Vec<u8>> {
 
 /// Reads and [decodes](crate::decode) a text file of at most `limit` bytes.
 pub fn read_text(path: &Path, limit: u64) -> io::Result<String> {
-    Ok(crate::decode(&read_file(path, limit)?)?)
+    crate::decode(&read_file(path, limit)?)
 }
 
 #[cfg(test)]

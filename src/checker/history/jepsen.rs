@@ -2,7 +2,7 @@
 //!
 //! They contain the same information as ours, with four differences:
 //!
-//! 1. Lines are EDN, or JSON with other types.
+//! 1. Events are EDN, or JSON with other types.
 //! 2. Keys and values may be numbers.
 //! 3. A test of a single register names no key, and a test of several registers puts the key into
 //!    the value: `[key value]`.
@@ -10,7 +10,7 @@
 
 use serde_json::{Map, Value};
 
-use super::{Event, edn};
+use super::Event;
 
 /// Key of a register without a name.
 const REGISTER: &str = "register";
@@ -27,16 +27,8 @@ pub enum Line {
     Other,
 }
 
-/// Parses a line of another tool. Returns `None` if its format is unknown.
-pub fn line(text: &[u8]) -> Option<Line> {
-    let text = std::str::from_utf8(text).ok()?.trim();
-    // A history may be a single list with one operation per line.
-    let text = text.strip_prefix('[').unwrap_or(text);
-    let text = text.trim_end_matches([',', ']']).trim();
-    if text.is_empty() {
-        return Some(Line::Other);
-    }
-    let parsed: Value = serde_json::from_str(text).ok().or_else(|| edn::parse(text))?;
+/// Converts an event of another tool. Returns `None` if its format is unknown.
+pub fn line(parsed: Value) -> Option<Line> {
     if parsed["process"] == "kubernetes" {
         return Some(Line::Kubernetes(parsed));
     }

@@ -82,10 +82,11 @@
 //! ## Histories of other tools
 //! Jepsen's histories can be read too, in EDN or JSON. Numbers are read as strings, operations
 //! without a key concern a single register, `[key, value]` in place of a value names the key, and
-//! lines whose process is not a number (`nemesis`) are skipped.
+//! lines whose process is not a number (`nemesis`) are skipped. Events may be in a list, span lines
+//! or share one. An event that shares its line is reported with the next free line number.
 //!
 //! # Limits
-//! A line has at most [`MAX_LINE`] bytes and a history at most [`MAX_OPERATIONS`] operations.
+//! An event has at most [`MAX_LINE`] bytes and a history at most [`MAX_OPERATIONS`] operations.
 
 mod call;
 #[doc(hidden)]
@@ -113,7 +114,7 @@ pub use {
     types::*,
 };
 
-/// Maximum length of a line in bytes, without its line feed.
+/// Maximum length of an event in bytes.
 pub const MAX_LINE: usize = 1 << 20;
 /// Maximum number of operations in a history.
 pub const MAX_OPERATIONS: usize = 10_000_000;

@@ -1,8 +1,9 @@
-//! Converts lines into operations. Refuses an invalid line with its number.
+//! Converts events into operations. Refuses an invalid event with the number of its line.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use serde::de::DeserializeOwned;
 use thiserror::Error;
 
 use super::call::{attached_lease, matches_request, parse_request, parse_response};
@@ -10,9 +11,8 @@ use super::log::Log;
 use super::message::LINE_START;
 use super::{
     Call, Event, FUNCTIONS, History, HistoryPosition, Key, MAX_LINE, MAX_OPERATIONS, Operation,
-    Outcome, TxnAction, Type, jepsen, kubernetes_lines,
+    Outcome, TxnAction, Type, edn, jepsen, kubernetes_lines,
 };
-use kvraft_text::why_not_text;
 
 /// Invalid line.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -26,17 +26,15 @@ pub struct BadLine {
 }
 
 impl History {
-    /// Parses a history in one of the [supported formats](crate::history), one event per line.
+    /// Parses a history in one of the [supported formats](crate::history).
     pub fn parse(text: &str) -> Result<History, BadLine> {
         let mut reader = Reader::default();
-        for line in text.trim_start_matches('\u{feff}').lines() {
-            reader.line(line.as_bytes())?;
-        }
+        reader.read(text.trim_start_matches('\u{feff}'), true)?;
         Ok(reader.finish())
     }
 }
 
-/// Reads a history line by line.
+/// Reads a history piece by piece.
 #[derive(Debug, Default)]
 pub struct Reader {
     history: History,
@@ -45,6 +43,10 @@ pub struct Reader {
     processes: BTreeMap<u64, Process>,
     /// Line on which each lease was granted, by the lease's index among the keys.
     granted: BTreeMap<usize, u64>,
+    /// Line feeds so far.
+    line_feeds: u64,
+    /// Line of the latest event. These numbers order the events, so an event that shares its line
+    /// with the previous one gets the next number.
     line: u64,
     time: Option<u64>,
 }
@@ -61,10 +63,30 @@ enum Process {
 }
 
 impl Reader {
-    /// Reads the next line, without its line feed. An empty line is ignored.
-    pub fn line(&mut self, text: &[u8]) -> Result<(), BadLine> {
-        self.line += 1;
-        self.parse_line(text).map_err(|why| BadLine { line: self.line, why })
+    /// Reads the events of a whole line.
+    pub fn line(&mut self, text: &str) -> Result<(), BadLine> {
+        self.read(text, true)?;
+        self.line_feeds += u64::from(!text.ends_with('\n'));
+        Ok(())
+    }
+
+    /// Reads events from the start of `text`, and returns their length. Unless the text `is_last`,
+    /// up to [`MAX_LINE`] bytes are left for the next call, because they may be part of an event.
+    pub fn read(&mut self, text: &str, is_last: bool) -> Result<usize, BadLine> {
+        let mut rest = text;
+        while rest.len() > if is_last { 0 } else { MAX_LINE } {
+            let window = &rest[..rest.floor_char_boundary(MAX_LINE)];
+            let length = match window.as_bytes()[0] {
+                // A history may be a list of any length, so its events are parsed one by one.
+                b' ' | b'\t' | b'\r' | b'\n' | b',' | b'[' | b']' | b'(' | b')' => Ok(1),
+                b';' => Ok(window.find('\n').unwrap_or(window.len())),
+                _ => self.read_event(window, window.len() < rest.len()),
+            };
+            let length = length.map_err(|why| BadLine { line: self.line_feeds + 1, why })?;
+            self.line_feeds += window[..length].matches('\n').count() as u64;
+            rest = &rest[length..];
+        }
+        Ok(text.len() - rest.len())
     }
 
     /// Returns the history. The outcome of operations in progress stays unknown.
@@ -75,36 +97,44 @@ impl Reader {
         History { messages: Arc::new(self.log), ..self.history }
     }
 
-    fn parse_line(&mut self, text: &[u8]) -> Result<(), String> {
-        if text.len() > MAX_LINE {
-            return Err(format!("the line is longer than {MAX_LINE} bytes"));
-        }
-        if text.trim_ascii().is_empty() {
-            return Ok(());
-        }
-        if text.starts_with(LINE_START.as_bytes())
-            && let Ok(text) = str::from_utf8(text)
-        {
-            let line = serde_json::from_str(text).map_err(|it| describe_json_error(&it))?;
-            return self.log.add(self.line, line);
-        }
-        let mut event: Event = match serde_json::from_slice(text) {
-            Ok(event) => event,
-            Err(error) => match jepsen::line(text) {
-                Some(jepsen::Line::Event(event)) => event,
-                Some(jepsen::Line::Kubernetes(fields)) => {
-                    return kubernetes_lines::add(&mut self.log, self.line, &fields);
-                }
-                Some(jepsen::Line::Store(fields)) => {
-                    let line = serde_json::from_value(fields).map_err(|it| it.to_string())?;
-                    return self.log.add(self.line, line);
-                }
-                Some(jepsen::Line::Other) => return Ok(()),
-                None => {
-                    return Err(why_not_text(text).unwrap_or_else(|| describe_json_error(&error)));
-                }
-            },
+    /// Reads the event at the start of `text`, and returns its length. `is_cut` says that the limit
+    /// has ended the text.
+    fn read_event(&mut self, text: &str, is_cut: bool) -> Result<usize, String> {
+        self.line = self.line.max(self.line_feeds) + 1;
+        let describe = |error: serde_json::Error| match error.is_eof() && is_cut {
+            true => format!("the event is longer than {MAX_LINE} bytes"),
+            false => describe_json_error(&error),
         };
+        if text.starts_with(LINE_START) {
+            let (line, length) = first_json(text).map_err(describe)?;
+            return self.log.add(self.line, line).map(|()| length);
+        }
+        let error = match first_json(text) {
+            Ok((event, length)) => return self.add_operation(event).map(|()| length),
+            Err(error) => error,
+        };
+        let parsed = first_json(text).ok().or_else(|| edn::parse_first(text));
+        let line = parsed.and_then(|(value, length)| Some((jepsen::line(value)?, length)));
+        let Some((line, length)) = line else {
+            let is_edn = text.trim_start_matches(['{', ' ']).starts_with([':', '#']);
+            let bad_edn = "invalid EDN, or an event without :process, :type and :f".to_owned();
+            return Err(if is_edn { bad_edn } else { describe(error) });
+        };
+        match line {
+            jepsen::Line::Event(event) => self.add_operation(event)?,
+            jepsen::Line::Kubernetes(fields) => {
+                kubernetes_lines::add(&mut self.log, self.line, &fields)?;
+            }
+            jepsen::Line::Store(fields) => {
+                let line = serde_json::from_value(fields).map_err(|error| error.to_string())?;
+                self.log.add(self.line, line)?;
+            }
+            jepsen::Line::Other => {}
+        }
+        Ok(length)
+    }
+
+    fn add_operation(&mut self, mut event: Event) -> Result<(), String> {
         jepsen::split_key(&mut event);
         let model = jepsen::unsupported_model(&event);
         self.add_event(event).map_err(|why| match model {
@@ -255,12 +285,20 @@ fn describe_call(f: &str, key: Option<&str>) -> String {
     }
 }
 
-/// Describes a JSON error with its column. The parser's line number is always 1.
+/// Parses the JSON value at the start of `text`, and returns it with its length.
+fn first_json<T: DeserializeOwned>(text: &str) -> serde_json::Result<(T, usize)> {
+    let mut values = serde_json::Deserializer::from_str(text).into_iter();
+    let value = values.next().unwrap_or_else(|| serde_json::from_str(text))?;
+    Ok((value, values.byte_offset()))
+}
+
+/// Describes a JSON error. The parser counts its position from the start of the event.
 fn describe_json_error(error: &serde_json::Error) -> String {
     let text = error.to_string();
     let why = text.split(" at line ").next().unwrap_or(&text);
-    match error.is_data() {
-        true => format!("{why} (column {})", error.column()),
-        false => format!("invalid JSON: {why} (column {})", error.column()),
+    let kind = if error.is_data() { "" } else { "invalid JSON: " };
+    match error.line() {
+        1 => format!("{kind}{why} (column {})", error.column()),
+        _ => format!("{kind}{why}"),
     }
 }

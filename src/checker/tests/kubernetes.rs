@@ -51,7 +51,7 @@ fn read(text: &str) -> Result<Reader, BadLine> {
             }
             _ => line.to_owned(),
         };
-        reader.line(line.as_bytes())?;
+        reader.line(&line)?;
     }
     Ok(reader)
 }

@@ -1,6 +1,7 @@
 //! Valid and invalid lines.
 
 use super::read;
+use crate::HistoryVerdict;
 use crate::generate::{GeneratorOptions, generate};
 use crate::history::{Event, Found, History, MAX_LINE, Outcome, Reader};
 
@@ -86,7 +87,8 @@ fn histories_of_other_tools_are_read() {
 #[test]
 fn invalid_lines_are_refused_with_their_number() {
     for (second, why) in [
-        ("{", "line 2: invalid JSON: EOF while parsing an object (column 1)"),
+        ("{", "line 2: invalid JSON: EOF while parsing an object"),
+        ("{:process 1 :f}", "line 2: invalid EDN, or an event without :process, :type and :f"),
         ("7", "line 2: invalid type: integer `7`, expected struct Event (column 1)"),
         (r#"{"process":1}"#, "line 2: missing field `type` (column 13)"),
         (
@@ -144,6 +146,43 @@ fn invalid_lines_are_refused_with_their_number() {
         error.to_string().starts_with("line 2: a successful read needs a \"value\""),
         "{error}"
     );
-    let error = Reader::default().line(&vec![b' '; MAX_LINE + 1]).expect_err("too long");
-    assert_eq!(error.to_string(), "line 1: the line is longer than 1048576 bytes");
+    let error = read(&format!(r#"{{"key":"{}"}}"#, "k".repeat(MAX_LINE))).expect_err("too long");
+    assert_eq!(error.to_string(), "line 1: the event is longer than 1048576 bytes");
+}
+
+#[test]
+fn the_layout_of_a_history_does_not_matter() {
+    let plain = "{:process 0, :type :invoke, :f :write, :value 7}
+        {:process 0, :type :ok, :f :write, :value 7}
+        {:process 1, :type :invoke, :f :read, :value nil}
+        {:process 1, :type :ok, :f :read, :value nil}";
+    let json = r#"[{"process":0,"type":"invoke","f":"write","value":7},
+        {"process":0,"type":"ok","f":"write","value":7},
+        {"process":1,"type":"invoke","f":"read"}, {"process":1,"type":"ok","f":"read","value":null}
+    ]"#;
+    for text in [
+        plain.to_owned(),
+        format!("({plain})"),
+        format!("; {{ a comment\n{}", plain.replace("}\n", "} ; another ]\n")),
+        plain.replace(", :f", ", ; }\n :f"),
+        format!("[{}]", plain.replace('\n', "")),
+        json.replace('\n', ""),
+        json.replace(',', ",\r\n"),
+    ] {
+        let verdict = crate::check(&text).unwrap();
+        assert!(matches!(verdict, HistoryVerdict::Violated(_)), "{text}: {verdict}");
+        let fresh = crate::check(&text.replace("nil", "7").replace("null", "7")).unwrap();
+        assert!(matches!(fresh, HistoryVerdict::Valid), "{text}: {fresh}");
+    }
+}
+
+#[test]
+fn a_list_in_one_line_may_be_longer_than_an_event() {
+    let pair = "{:process 0 :type :invoke :f :write :value 7}{:process 0 :type :ok :f :write}";
+    let count = 2 * MAX_LINE / pair.len();
+    let text = format!("[{}]", pair.repeat(count));
+    let mut reader = Reader::default();
+    let length = reader.read(&text[..MAX_LINE + 1000], false).unwrap();
+    reader.read(&text[length..], true).unwrap();
+    assert_eq!(reader.finish().operations.len(), count);
 }

@@ -24,7 +24,7 @@ fn violations(steps: &[&str]) -> Vec<(String, Option<Form>)> {
         let mut line = |id: usize, fields: String| {
             let text =
                 format!(r#"{{"process":"store","type":"info","id":{id},"time":{time},{fields}}}"#);
-            reader.line(text.as_bytes()).unwrap();
+            reader.line(&text).unwrap();
         };
         let [_, rev, request, ref responses @ ..] = words[..] else {
             line(0, format!(r#""note":{}"#, words[1]));

@@ -8,7 +8,7 @@ mod evidence;
 pub mod render;
 
 use std::collections::BTreeSet;
-use std::io::{self, BufRead, BufReader, Read};
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -73,7 +73,7 @@ A cas, check, keep-alive, revoke or release whose condition does not hold is a f
 \"error\":\"mismatch\". A lease is granted once.
 kvctl verify adds lines with \"process\":\"store\": whole requests and responses, which are compared
 with a model of the store. The story of a violation names their lines.
-Jepsen's histories of registers are accepted too (history.edn, or as JSON), with numeric values,
+Jepsen's histories of registers are accepted too, as EDN or JSON in any layout, with numeric values,
 operations without keys, and nemesis lines. The whole format: cargo doc, kvraft::verify::history.
 
 Exit codes: 0 valid, 4 violation, 5 unknown (out of time or steps, no operation that succeeded, or
@@ -250,8 +250,7 @@ pub async fn run_blocking<T: Send + 'static>(
     done.map_err(|error| Failure::failed(format!("the check itself failed: {error}")))
 }
 
-/// Reads a history. The size of a line is limited, so that a line without an end cannot exhaust
-/// memory.
+/// Reads a history in pieces, so that an event without an end cannot exhaust the memory.
 fn read_history(path: &Path) -> Result<History, Failure> {
     let is_stdin = path.as_os_str() == "-";
     let name = match is_stdin {
@@ -263,19 +262,20 @@ fn read_history(path: &Path) -> Result<History, Failure> {
         true => Box::new(io::stdin()),
         false => Box::new(std::fs::File::open(path).map_err(cannot)?),
     };
-    let mut input = BufReader::with_capacity(256 << 10, TextReader::new(input));
+    let mut input = TextReader::new(input);
     let mut reader = Reader::default();
     let mut memory = MemoryLimit::from_now();
-    let mut line = Vec::new();
+    let mut unread = Vec::new();
     loop {
-        line.clear();
-        let most = MAX_LINE as u64 + 2;
-        if (&mut input).take(most).read_until(b'\n', &mut line).map_err(cannot)? == 0 {
+        let added = (&mut input).take(MAX_LINE as u64).read_to_end(&mut unread).map_err(cannot)?;
+        // The piece may end inside a character.
+        let text = unread.utf8_chunks().next().map_or("", |chunk| chunk.valid());
+        let length = reader.read(text, added == 0);
+        let length = length.map_err(|bad| Failure::usage(format!("{name}, {bad}")))?;
+        if added == 0 {
             return Ok(reader.finish());
         }
-        let text = line.strip_suffix(b"\n").unwrap_or(&line);
-        reader.line(text).map_err(|bad| Failure::usage(format!("{name}, {bad}")))?;
-        memory.count(&line).map_err(|too_large| {
+        memory.count(unread.drain(..length).as_slice()).map_err(|too_large| {
             Failure::usage(format!("cannot check {name}: {too_large}"))
                 .next("check only its first lines, or use a machine with more memory")
         })?;

@@ -43,7 +43,7 @@ fn write(value: &str, at: u64) -> [Event; 2] {
 pub(crate) fn record(events: &[Event]) -> TrialRecording {
     let mut reader = Reader::default();
     for event in events {
-        reader.line(event.to_line().trim_end().as_bytes()).unwrap();
+        reader.line(&event.to_line()).unwrap();
     }
     let lines = events.len() as u64;
     TrialRecording {

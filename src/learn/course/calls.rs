@@ -30,7 +30,7 @@ impl Calls {
         Some(match name {
             "catalog" => Ok(to_json(json!({ "items": catalog::items(), "commands": COMMANDS }))),
             "lesson" => run_built_in(&String::from_utf8_lossy(body)).map(to_json),
-            "script" => run_script(UNTITLED, body).map(to_json),
+            "script" => run_script(UNTITLED, &String::from_utf8_lossy(body)).map(to_json),
             "move" => self.make_move(body),
             _ => return None,
         })

@@ -83,7 +83,8 @@ impl Routes {
         Ok(match (path, &self.first) {
             ("lesson", Some(file)) if body == FILE.as_bytes() => json(ok, &file.run()?),
             ("export", _) => {
-                let run = on_stepper_thread(|| run_script(UNTITLED, body))?;
+                let run =
+                    on_stepper_thread(|| run_script(UNTITLED, &String::from_utf8_lossy(body)))?;
                 site::reply(ok, site::HTML, export(&run)?)
             }
             _ => {

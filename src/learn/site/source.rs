@@ -1,13 +1,12 @@
 //! Reading and running of a built-in script or a file.
 
-use std::fs::File;
-use std::io::Read;
 use std::path::PathBuf;
 use std::thread;
 
 use kvraft_course::{run_built_in, run_script};
 use kvraft_stepper::Run;
 use kvraft_stepper::limits::SCRIPT_BYTES;
+use kvraft_text::limited;
 
 /// Name of the threads that run scripts. A core without one of its rules may fail an assertion
 /// there, which the run reports as a violation.
@@ -25,12 +24,10 @@ impl Source {
         match self {
             Source::BuiltIn(name) => on_stepper_thread(|| run_built_in(name)),
             Source::File(path) => {
-                let mut bytes = Vec::new();
-                File::open(path)
-                    .and_then(|file| file.take(SCRIPT_BYTES as u64 + 1).read_to_end(&mut bytes))
+                let text = limited::read_text(path, SCRIPT_BYTES as u64)
                     .map_err(|error| format!("cannot read {}: {error}", path.display()))?;
                 let name = path.file_stem().unwrap_or_default().to_string_lossy();
-                on_stepper_thread(|| run_script(&name, &bytes))
+                on_stepper_thread(|| run_script(&name, &text))
                     .map_err(|why| format!("{}: {why}", path.display()))
             }
         }

@@ -344,6 +344,6 @@ failure:
             assert!(why.contains(says), "{text:?}: {why}");
         }
         let not_text = parse(b"success:\n  put a \xff\n", Encoding::default()).unwrap_err();
-        assert!(not_text.message.contains("line 2: byte 0xff"), "{}", not_text.message);
+        assert!(not_text.message.contains("line 2 is not UTF-8"), "{}", not_text.message);
     }
 }

@@ -31,12 +31,12 @@ fn record(build: &str, operations: &[&str], log: &[&str]) -> TrialRecording {
     let mut reader = Reader::default();
     for fields in operations {
         for kind in ["invoke", "ok"] {
-            reader.line(format!(r#"{{"process":1,"type":"{kind}",{fields}}}"#).as_bytes()).unwrap();
+            reader.line(&format!(r#"{{"process":1,"type":"{kind}",{fields}}}"#)).unwrap();
         }
     }
     for fields in log {
         let line = format!(r#"{{"process":"kubernetes","type":"info",{fields}}}"#);
-        reader.line(line.as_bytes()).unwrap();
+        reader.line(&line).unwrap();
     }
     let mut record = crate::tests::record(&[]);
     record.recording.history = reader.finish();

@@ -50,7 +50,7 @@ fn every_step_of_every_script_is_explained_and_can_be_repeated() {
     for (name, run) in runs(&["lesson", "challenge", "script"]) {
         assert_eq!(run.unexpected_violation, None, "{name}");
         let steps: Vec<_> = run.frames.iter().map(|frame| &frame.command[..]).collect();
-        let again = run_script(name, steps.join("\n").as_bytes()).unwrap().frames;
+        let again = run_script(name, &steps.join("\n")).unwrap().frames;
         assert_eq!(again.len(), steps.len(), "{name}");
         for (frame, again) in run.frames.into_iter().zip(again) {
             let named: Vec<_> = frame.sentences.iter().filter_map(|it| it.chapter).collect();
@@ -117,7 +117,7 @@ fn a_challenge_that_asks_for_a_lost_write_is_not_solved_without_one() {
     let opening = catalog::text("two-majorities").unwrap().split("\n# Find").next().unwrap();
     let moves = "partition 1,2\nmember 3 promote 4 promote 5\nquietly deliver; campaign 1\n\
                  quietly deliver\nquietly deliver\nquietly run 100";
-    let run = run_script("", format!("{opening}\n{moves}").as_bytes()).unwrap();
+    let run = run_script("", &format!("{opening}\n{moves}")).unwrap();
     assert!(run.unexpected_violation.is_some() && run.comparison.is_none());
 }
 
@@ -167,7 +167,7 @@ fn the_first_lesson_uses_no_word_before_the_note_that_reveals_it() {
 fn a_long_run_can_be_exported() {
     let script =
         "cluster 5\ncampaign 1\ndeliver\n".to_owned() + &"propose 1 x\nrun 50\n".repeat(56);
-    let run = run_script("long", script.as_bytes()).unwrap();
+    let run = run_script("long", &script).unwrap();
     assert!(run.frames.len() > 1000, "{}", run.frames.len());
     assert!(export(&run).unwrap().len() < 330_000);
 }

@@ -7,9 +7,9 @@ const EXCUSES: [&str; 5] = ["bug=", "lie", "forge", "logs=", "reads="];
 
 /// Runs a script. If it is valid, its steps must repeat it, as they do when a student takes over.
 pub fn run(bytes: &[u8]) {
-    let Ok(run) = run_script("", bytes) else { return };
+    let Ok(run) = run_script("", &String::from_utf8_lossy(bytes)) else { return };
     let steps = Vec::from_iter(run.frames.iter().map(|frame| frame.command.as_str())).join("\n");
-    let again = run_script("", steps.as_bytes()).expect("the steps are a script");
+    let again = run_script("", &steps).expect("the steps are a script");
     assert_eq!(run.frames.len(), again.frames.len());
     for (frame, again) in run.frames.iter().zip(&again.frames) {
         assert_eq!((&frame.nodes, &frame.violations), (&again.nodes, &again.violations));
