@@ -76,9 +76,9 @@ impl Listing {
                 text.extend_from_slice(&item.value);
                 text.push(b'\n');
             }
-            Format::Table | Format::Name => {
-                let with_value = self.format == Format::Table && !self.keys_only;
-                text.extend_from_slice(line(self.encoding, item, with_value).as_bytes());
+            Format::Name => text.extend(self.encoding.name_line(&item.key)?),
+            Format::Table => {
+                text.extend_from_slice(line(self.encoding, item, !self.keys_only).as_bytes());
                 text.push(b'\n');
             }
         }

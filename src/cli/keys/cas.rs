@@ -85,7 +85,7 @@ async fn run(global: &Global, command: Cas) -> CommandResult {
             let found = found.map(|item| JsonItem { item, key_only: false });
             output::json(&CasOutput { key: JsonKey(&key), swapped, revision, found })?;
         }
-        Format::Name if swapped => output::verbatim(&shown)?,
+        Format::Name if swapped => command.encoding.print_name(&key)?,
         Format::Table if swapped => output::line(format!("ok, swapped at revision {revision}"))?,
         Format::Name | Format::Table => {}
     }

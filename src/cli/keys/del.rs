@@ -115,7 +115,7 @@ async fn run(global: &Global, command: Del) -> CommandResult {
             (Format::Table, false) if keys.len() > 1 => {
                 output::note(format!("there is no key `{shown}`"));
             }
-            (Format::Name, true) => output::verbatim(shown)?,
+            (Format::Name, true) => command.encoding.print_name(key)?,
             _ => {}
         }
         let kvraft_client::DeleteResponse { existed, revision } = deleted;

@@ -107,7 +107,7 @@ fn print(global: &Global, command: &Elect, leader: KeyValue) -> Result<(), Failu
     let shown = command.encoding.show(&item.key);
     match global.output {
         Format::Json => output::json_line(&JsonItem { item: &item, key_only: false }),
-        Format::Name => output::verbatim(shown),
+        Format::Name => command.encoding.print_name(&item.key),
         Format::Table => output::verbatim(format!("{shown}\t{}", printable(&item.value))),
     }
 }

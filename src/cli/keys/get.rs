@@ -1,5 +1,7 @@
 //! `kvctl get`: reads a key or a range of keys, at the newest or an earlier revision.
 
+use std::io::{self, IsTerminal};
+
 use serde::Serialize;
 
 use crate::Global;
@@ -43,7 +45,7 @@ pub struct Get {
     pub selection: KeyRangeArgs,
     #[command(flatten)]
     pub want: RangeOptions,
-    /// Print exactly the bytes of the value, without a trailing newline
+    /// Print exactly the bytes of the value, without the newline that follows text
     #[arg(long, conflicts_with_all = [
         "end", "prefix", "from_key", "sort_by", "order", "limit", "keys_only", "count_only",
     ])]
@@ -123,10 +125,12 @@ async fn get_one(
             stale,
             node,
         })?,
-        Format::Name => output::verbatim(command.encoding.show(&item.key))?,
+        Format::Name => command.encoding.print_name(&item.key)?,
         Format::Table => {
             let mut bytes = item.value.to_vec();
-            if !command.raw {
+            // A shell drops the newline after text, but a file of binary data would keep it.
+            let is_text = str::from_utf8(&bytes).is_ok_and(|text| !text.contains('\0'));
+            if !command.raw && (is_text || io::stdout().is_terminal()) {
                 bytes.push(b'\n');
             }
             output::write(&bytes)?;

@@ -6,6 +6,7 @@
 //! `_b64`.
 
 use std::ffi::OsStr;
+use std::io::{self, IsTerminal};
 use std::os::unix::ffi::OsStrExt;
 
 use base64::Engine;
@@ -15,6 +16,7 @@ use serde::Serialize;
 use serde::ser::{SerializeMap, Serializer};
 
 use crate::failure::Failure;
+use crate::output;
 use kvraft_kv::KeyValue;
 use kvraft_types::LeaseId;
 
@@ -63,6 +65,26 @@ impl Encoding {
         } else {
             printable(bytes)
         }
+    }
+
+    /// Returns the line for `key` in the output of `-o name`. A program gets the key unchanged,
+    /// because it would not undo an escape.
+    pub fn name_line(self, key: &[u8]) -> Result<Vec<u8>, Failure> {
+        if self != Encoding::default() || io::stdout().is_terminal() {
+            return Ok(format!("{}\n", self.show(key)).into());
+        }
+        // `xargs` and the shell end an argument at a zero byte, and would then name another key.
+        if key.contains(&b'\n') || key.contains(&0) {
+            let key = printable(key);
+            let why = format!("the key `{key}` has a line break or a zero byte, so it is no line");
+            return Err(Failure::failed(why).next("use -o json, or --hex in both commands"));
+        }
+        Ok([key, b"\n"].concat())
+    }
+
+    /// Prints the [line](Self::name_line) for `key`.
+    pub fn print_name(self, key: &[u8]) -> Result<(), Failure> {
+        output::write(&self.name_line(key)?)
     }
 }
 
@@ -165,8 +187,10 @@ impl Serialize for JsonItem<'_> {
 pub struct JsonPair<'a> {
     pub key: &'a [u8],
     pub value: &'a [u8],
-    /// Lease of the key and its remaining seconds.
+    /// Lease of the key, and its time to live in seconds.
     pub lease: Option<(LeaseId, u64)>,
+    /// In the first record of an export: the number of all its records.
+    pub export_records: Option<u64>,
 }
 
 impl Serialize for JsonPair<'_> {
@@ -177,6 +201,9 @@ impl Serialize for JsonPair<'_> {
         if let Some((lease, seconds)) = self.lease {
             map.serialize_entry("lease", &format_lease(lease))?;
             map.serialize_entry("ttl_seconds", &seconds)?;
+        }
+        if let Some(count) = self.export_records {
+            map.serialize_entry("export_records", &count)?;
         }
         map.end()
     }

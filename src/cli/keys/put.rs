@@ -140,7 +140,7 @@ async fn run(global: &Global, mut command: Put) -> CommandResult {
             let prev = command.how.prev_kv.then_some(prev);
             output::json(&PutOutput { key: JsonKey(&key), revision, existed, prev })?;
         }
-        Format::Name => output::verbatim(shown)?,
+        Format::Name => command.encoding.print_name(&key)?,
         Format::Table => {
             let what = if existed { "replaced" } else { "created" };
             output::line(format!("ok, {what} at revision {revision}"))?;

@@ -123,7 +123,10 @@ fn print(global: &Global, command: &Watch, events: Vec<Event>) -> Result<(), Fai
                 };
                 text.extend_from_slice(output::json_text(&printed)?.as_bytes());
             }
-            Format::Name => text.extend_from_slice(command.encoding.show(&item.key).as_bytes()),
+            Format::Name => {
+                command.encoding.print_name(&item.key)?;
+                continue;
+            }
             Format::Table => {
                 let key = command.encoding.show(&item.key);
                 text.extend_from_slice(format!("{revision}\t{what}\t{key}").as_bytes());

@@ -16,7 +16,7 @@ use std::os::fd::AsFd;
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressStyle};
+use indicatif::{MultiProgress, ProgressBar, ProgressBarIter, ProgressDrawTarget, ProgressStyle};
 use serde::Serialize;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
@@ -260,6 +260,11 @@ impl Progress {
 
     pub fn message(&self, text: impl Into<String>) {
         self.bar.set_message(escaped(text.into()));
+    }
+
+    /// Returns a reader that advances the bar by the bytes that it reads.
+    pub fn track<R: io::Read>(&self, input: R) -> ProgressBarIter<R> {
+        self.bar.wrap_read(input)
     }
 
     pub fn position(&self, position: u64) {

@@ -14,24 +14,25 @@ use crate::failure::{CommandResult, Failure};
 use crate::keys::key_encoding::JsonPair;
 use crate::storage::snapshot::save;
 use crate::{Global, output};
+use kvraft_types::Revision;
 use leases::LeaseTtls;
 
 /// Write all records as JSON Lines in key order
 ///
 /// Nodes with equal state produce identical exports, byte for byte. All records are as of one
-/// revision, even if clients write meanwhile. An export that fails on standard output ends with a
-/// line that `kvctl import` refuses.
+/// revision, even if clients write meanwhile. The first line counts the records, so `kvctl import`
+/// refuses an export that is cut off.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
   kvctl export > all.jsonl
   kvctl export --file all.jsonl --prefix users/
   kvctl export --node 3 --stale | sha256sum     one node's own state
-  kvctl export --leases > all.jsonl             include the keys' leases
+  kvctl export | kvctl import - --name new      copy the keys with their leases
 
-Each line: {\"key\": …, \"value\": …}, or key_b64 and value_b64 in base64, as `kvctl import` reads
-it. With --leases, a key that is attached to a lease has two more fields: lease (its id) and
-ttl_seconds (its remaining time; with --stale, as of its last checkpoint).")]
+Each line: {\"key\": …, \"value\": …}, or key_b64 and value_b64 in base64. A key with a lease also
+has lease (its ID) and ttl_seconds. The first line also has export_records, the number of records;
+if there are none, that is its only field.")]
 pub struct Export {
     /// File to write instead of standard output; it appears when complete, readable only by you
     #[arg(long, value_name = "FILE")]
@@ -39,7 +40,7 @@ pub struct Export {
     /// Prefix of the keys to export
     #[arg(long, default_value = "", hide_default_value = true)]
     pub prefix: String,
-    /// Include the leases of keys; `kvctl import` grants new ones for the remaining time
+    /// Write the time that each lease has left, instead of the time for which it was granted
     #[arg(long)]
     pub leases: bool,
     #[command(flatten)]
@@ -58,75 +59,55 @@ async fn run(global: &Global, command: Export) -> CommandResult {
     if extension.is_some_and(|extension| extension == "csv" || extension == "tsv") {
         output::warn("export writes JSON Lines, whatever the name of the file");
     }
+    let consistency = command.freshness.consistency();
     let mut sink = Sink::open(command.file)?;
     let mut pages = Pages::with_prefix(command.prefix.into_bytes().into());
-    let mut text = Vec::new();
-    let mut leases = LeaseTtls::default();
-    let (mut records, mut leased, mut revision) = (0, 0, None);
-    while let Some(page) = pages.next(&cluster, command.freshness.consistency()).await? {
-        text.clear();
-        if command.leases {
-            leases.fetch_missing(&cluster, &page.items, command.freshness.consistency()).await?;
-        }
+    let mut leases = LeaseTtls::new(command.leases, consistency);
+    let mut records = 0;
+    let mut revision = Revision(0);
+    while let Some(page) = pages.next(&cluster, consistency).await? {
+        leases.fetch_missing(&cluster.client, &page.items).await?;
+        let mut text = Vec::new();
         for item in &page.items {
-            let pair =
-                JsonPair { key: &item.key, value: &item.value, lease: leases.lease_of(item) };
+            let pair = JsonPair {
+                key: &item.key,
+                value: &item.value,
+                lease: leases.lease_of(item),
+                export_records: (records == 0).then_some(page.count),
+            };
             serde_json::to_writer(&mut text, &pair)
                 .map_err(|error| Failure::failed(format!("cannot write JSON: {error}")))?;
             text.push(b'\n');
+            records += 1;
         }
         sink.write(&text)?;
-        records += page.items.len();
-        leased += page.items.iter().filter(|item| item.lease.0 != 0).count();
-        revision = Some(page.revision);
+        revision = page.revision;
+    }
+    if records == 0 {
+        // An export that has failed at once is empty, and must not look the same.
+        sink.write(b"{\"export_records\":0}\n")?;
     }
     sink.finish()?;
-    if let Some(revision) = revision {
-        let noun = if records == 1 { "record" } else { "records" };
-        output::note(format!("exported {records} {noun} at revision {revision}"));
-    }
-    if leased > 0 && !command.leases {
-        output::warn(format!(
-            "leases are left out, so {leased} of the keys would not expire after an import; \
-             --leases keeps them"
-        ));
-    }
+    let noun = if records == 1 { "record" } else { "records" };
+    output::note(format!("exported {records} {noun} at revision {revision}"));
     Ok(0)
 }
 
 /// Standard output, or a file that gets its final name when it is complete.
 enum Sink {
-    Stdout(IncompleteMark),
+    Stdout,
     File { file: NamedTempFile, path: PathBuf },
-}
-
-/// Ends the output of a failed export. The shell's file would otherwise pass for a backup.
-#[derive(Default)]
-struct IncompleteMark {
-    is_needed: bool,
-}
-
-impl Drop for IncompleteMark {
-    fn drop(&mut self) {
-        if self.is_needed {
-            // The export has already failed, perhaps because its reader has left.
-            let _ = output::line("INCOMPLETE: this export failed before its last record");
-        }
-    }
 }
 
 impl Sink {
     fn open(path: Option<PathBuf>) -> Result<Sink, Failure> {
-        let Some(path) = path else { return Ok(Sink::Stdout(IncompleteMark::default())) };
+        let Some(path) = path else { return Ok(Sink::Stdout) };
         Ok(Sink::File { file: save::temp_file_beside(&path)?, path })
     }
 
     fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {
         match self {
-            Sink::Stdout(mark) => {
-                mark.is_needed = true;
-                output::write(bytes)
-            }
+            Sink::Stdout => output::write(bytes),
             Sink::File { file, path } => {
                 file.as_file_mut().write_all(bytes).map_err(|error| write_failure(path, &error))
             }
@@ -134,13 +115,7 @@ impl Sink {
     }
 
     fn finish(self) -> Result<(), Failure> {
-        let (file, path) = match self {
-            Sink::File { file, path } => (file, path),
-            Sink::Stdout(mut mark) => {
-                mark.is_needed = false;
-                return Ok(());
-            }
-        };
+        let Sink::File { file, path } = self else { return Ok(()) };
         file.as_file().sync_all().map_err(|error| write_failure(&path, &error))?;
         save::persist(file, &path, true)
     }

@@ -16,7 +16,7 @@ mod stream;
 pub use contents::{Contents, Summary};
 pub use memory_copy::memory_file;
 pub use passphrase::read_passphrase;
-pub use progress::{BytesRead, input_length};
+pub use progress::input_length;
 pub use retention::{OlderBackups, may_replace};
 pub use source::Source;
 pub use stream::FileFormat;

@@ -1,4 +1,4 @@
-//! Count of the bytes that have been read of a backup or an export, for a display of the progress.
+//! Count of the bytes that have been read of a backup, for a display of the progress.
 
 use std::io::{self, Read};
 use std::path::Path;

@@ -139,10 +139,8 @@ impl StoreClient {
         match (&self.0, consistency) {
             (Api::Native(client), Consistency::Linearizable) => client.lease(id).await,
             (Api::Native(client), Consistency::Stale) => client.stale_lease(id).await,
-            (Api::Etcd(etcd), Consistency::Linearizable) => etcd.lease(id).await,
-            (Api::Etcd(_), Consistency::Stale) => Err(ClientError::Invalid(
-                "only etcd's leader reports the time of a lease: omit --stale".to_owned(),
-            )),
+            // Only its leader reports on a lease.
+            (Api::Etcd(etcd), _) => etcd.lease(id).await,
         }
     }
 }

@@ -150,7 +150,7 @@ fn a_defragmentation_waits_for_a_compaction_by_another_client() {
     let user = cluster.at(1);
     // etcd pauses after each batch, and comes to the large revisions only after these small ones.
     let small = "{\"key\":\"small\",\"value\":\"\"}\n".repeat(300);
-    assert_eq!(user.run_with("import -", small.as_bytes()).code, 0);
+    assert_eq!(user.run_with("import - --batch 1", small.as_bytes()).code, 0);
     fill(&user);
     let revision = &user.status()["nodes"][0]["report"]["revision"];
     let compact = format!("--endpoints {} compact {revision}", cluster.endpoint(1));

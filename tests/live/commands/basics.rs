@@ -14,7 +14,7 @@ fn an_import_survives_its_leaders_and_every_node_exports_the_same() {
     }
     let file = cluster.file("records.jsonl");
     std::fs::write(&file, &text).unwrap();
-    let import = cluster.spawn(&["import", &file, "--rate", "1000", "-o", "json"]);
+    let import = cluster.spawn(&["import", &file, "--rate", "1000", "--batch", "10", "-o", "json"]);
     for loaded in [500, 1_500] {
         wait_until("the import continues", || {
             cluster.run("scan --count-only").out.trim().parse().unwrap_or(0) > loaded
@@ -29,7 +29,8 @@ fn an_import_survives_its_leaders_and_every_node_exports_the_same() {
     let scanned = cluster.json("scan --limit 1");
     assert_eq!(scanned["count"], records);
     // Duplicated writes would have used more revisions.
-    assert_eq!(scanned["revision"], 1 + records);
+    assert_eq!(scanned["revision"], 1 + records / 10);
+    let text = text.replacen('}', &format!(",\"export_records\":{records}}}"), 1);
     for node in ["1", "2", "3"] {
         let export = || cluster.run(&["export", "--node", node, "--stale"]).out;
         wait_until("each node has it all", || export() == text);

@@ -13,6 +13,7 @@ mod help_pages;
 mod host_commands;
 mod hostile_text;
 mod hosts;
+mod import;
 mod killed;
 mod large_inputs;
 mod learn;

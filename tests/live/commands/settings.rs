@@ -71,7 +71,8 @@ fn a_setting_reaches_all_nodes_while_clients_write() {
     let cluster = TestCluster::local(3);
     let records = String::from_iter((0..100_000).map(|key| format!("k/{key},1\n")));
     fs::write(cluster.file("records"), records).unwrap();
-    let import = cluster.spawn(&["import", &cluster.file("records"), "--rate", "100"]);
+    let import =
+        cluster.spawn(&["import", &cluster.file("records"), "--rate", "100", "--batch", "1"]);
     let count = || cluster.eventually_ok("scan --count-only").trim().parse::<u64>().unwrap();
     wait_until("the import begins", || count() > 0);
     cluster.ok("config set quota=3GiB");

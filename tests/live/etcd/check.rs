@@ -11,6 +11,6 @@ fn the_performance_check_writes_without_errors_and_deletes_its_keys() {
     let output = etcdctl(&addresses[0]).args(["check", "perf", "--load=s"]).output().unwrap();
     let report = decode_output(output).out;
     assert!(report.contains(": Throughput ") && !report.contains("too many errors"), "{report}");
-    assert_eq!(cluster.ok("export"), "");
+    assert_eq!(cluster.ok("scan"), "");
     assert!(cluster.json("put key value")["revision"].as_u64().unwrap() > 100);
 }

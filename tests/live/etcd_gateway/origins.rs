@@ -48,7 +48,7 @@ fn other_sites_get_nothing_from_any_port(kind: Kind) {
             }
         }
     }
-    assert_eq!(cluster.ok("export"), "");
+    assert_eq!(cluster.ok("scan"), "");
 }
 
 /// A browser may send the requests of two pages over one connection.

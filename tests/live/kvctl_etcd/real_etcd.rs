@@ -13,8 +13,8 @@ fn data_commands_print_the_same_for_etcd_and_kvraft() {
     // More records than the first page holds.
     let record = |n| format!("{}\n", json!({ "key": format!("k/{n:03}"), "value": "v" }));
     let records = String::from_iter((0..70).map(record));
-    assert_eq!(cluster.run_with("import -", records.as_bytes()).code, 0);
-    assert_eq!(kvraft.run_with("import -", records.as_bytes()).code, 0);
+    assert_eq!(cluster.run_with("import - --batch 1", records.as_bytes()).code, 0);
+    assert_eq!(kvraft.run_with("import - --batch 1", records.as_bytes()).code, 0);
     assert_eq!(cluster.ok("export").lines().count(), 70);
     let txn = "value(\"a\") = \"3\"\nmod(\"a\") > \"1\"\n\nput c 1\ndel b\nget a\n\nget c\n";
     for (code, line) in [

@@ -68,7 +68,9 @@ fn a_restored_cluster_answers_like_its_etcd() {
     let record =
         |n: usize| format!("{}\n", json!({ "key": format!("k/{n}"), "value": "v".repeat(n * 99) }));
     assert_eq!(
-        cluster.run_with("import -", String::from_iter((0..70).map(record)).as_bytes()).code,
+        cluster
+            .run_with("import - --batch 1", String::from_iter((0..70).map(record)).as_bytes())
+            .code,
         0
     );
     let lease = cluster.ok("lease grant 9000s -o name");

@@ -19,7 +19,11 @@ fn assert_export(caller: &Caller, expected: &str) {
     let exported = caller.ok("export");
     assert_eq!(exported.lines().count(), expected.lines().count());
     for (exported, expected) in exported.lines().zip(expected.lines()) {
-        assert_eq!(exported, expected);
+        let mut exported: Value = serde_json::from_str(exported).unwrap();
+        // The releases export only keys and values.
+        let is_released = |name: &str| name.starts_with("key") || name.starts_with("value");
+        exported.as_object_mut().unwrap().retain(|name, _| is_released(name));
+        assert_eq!(exported, serde_json::from_str::<Value>(expected).unwrap());
     }
 }
 

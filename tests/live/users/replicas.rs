@@ -120,7 +120,7 @@ fn a_native_client_cannot_name_its_own_caller() {
             "{response:?}"
         );
     });
-    assert_eq!(cluster.as_user("root").ok("export"), "");
+    assert_eq!(cluster.as_user("root").ok("scan"), "");
 }
 
 #[test]

@@ -170,7 +170,7 @@ fn show(global: &Global, role: &str, all: &[Permission], encoding: Encoding) -> 
             let permissions: Vec<_> = all.iter().map(JsonPermission).collect();
             output::json(&json!({ "role": role, "permissions": permissions }))?;
         }
-        Format::Name => all.iter().try_for_each(|it| output::verbatim(encoding.show(&it.key)))?,
+        Format::Name => all.iter().try_for_each(|grant| encoding.print_name(&grant.key))?,
         Format::Table if all.is_empty() => output::note(format!("{role} has no permissions")),
         Format::Table => {
             let mut table = Table::new(&["access", "keys"]);

@@ -21,7 +21,7 @@ use crate::common::job::{Job, Needs};
 use crate::common::pages::Pages;
 use crate::common::units::short_size;
 use crate::failure::{CommandResult, Failure};
-use crate::keys::key_encoding::{JsonKey, printable};
+use crate::keys::key_encoding::{Encoding, JsonKey, printable};
 use crate::output::{self, Format, Progress, Table};
 use coreutils::SummaryOption;
 use grouping::Grouping;
@@ -211,7 +211,9 @@ fn print(
                 prefixes: rows.iter().map(|(it, usage)| row(Some(JsonKey(it)), *usage)).collect(),
             })
         }
-        Format::Name => rows.iter().try_for_each(|(prefix, _)| output::verbatim(printable(prefix))),
+        Format::Name => {
+            rows.iter().try_for_each(|(prefix, _)| Encoding::default().print_name(prefix))
+        }
         Format::Table if command.summary.is_set => {
             let prefix = printable(command.prefix.as_bytes());
             let name = if prefix.is_empty() { TOTAL } else { &prefix };

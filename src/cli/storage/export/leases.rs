@@ -1,47 +1,55 @@
-//! Remaining time of the leases of exported keys.
+//! Times to live of the leases of exported keys.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::try_join_all;
 
-use crate::common::connection::ClusterConnection;
 use crate::failure::Failure;
+use kvraft_handle::StoreClient;
 use kvraft_kv::KeyValue;
 use kvraft_protocol::Consistency;
 use kvraft_types::LeaseId;
 
-/// Remaining seconds of each lease, as of the first key attached to it.
-#[derive(Debug, Default)]
-pub struct LeaseTtls(BTreeMap<LeaseId, u64>);
+pub struct LeaseTtls {
+    seconds: BTreeMap<LeaseId, u64>,
+    /// False for the granted time, which is the same on all nodes and at all times.
+    wants_remaining: bool,
+    consistency: Consistency,
+}
 
 impl LeaseTtls {
+    pub fn new(wants_remaining: bool, consistency: Consistency) -> LeaseTtls {
+        LeaseTtls { seconds: BTreeMap::new(), wants_remaining, consistency }
+    }
+
     /// Requests the leases of these keys that are not known yet.
     pub async fn fetch_missing(
         &mut self,
-        cluster: &ClusterConnection<'_>,
+        client: &StoreClient,
         items: &[KeyValue],
-        consistency: Consistency,
     ) -> Result<(), Failure> {
-        let mut unknown: Vec<LeaseId> = items.iter().map(|item| item.lease).collect();
-        unknown.retain(|id| id.0 != 0 && !self.0.contains_key(id));
-        unknown.sort_unstable();
-        unknown.dedup();
-        let fetch = |id: &LeaseId| cluster.client.lease(*id, consistency);
-        let fetched = try_join_all(unknown.iter().map(fetch)).await;
-        let found = fetched?;
+        let mut unknown = BTreeSet::from_iter(items.iter().map(|item| item.lease));
+        unknown.retain(|id| id.0 != 0 && !self.seconds.contains_key(id));
+        let fetch = |id: &LeaseId| client.lease(*id, self.consistency);
+        let found = try_join_all(unknown.iter().map(fetch)).await?;
         for (id, status) in unknown.into_iter().zip(found) {
-            let seconds = status.map_or(0, |lease| match (consistency, lease.remaining) {
-                // There was no checkpoint yet.
-                (Consistency::Stale, 0) => lease.granted,
-                (_, remaining) => remaining,
+            // A lease that has ended since the export's revision has no time left.
+            let seconds = status.map_or(0, |lease| {
+                let lacks_checkpoint =
+                    self.consistency == Consistency::Stale && lease.remaining == 0;
+                if self.wants_remaining && !lacks_checkpoint {
+                    lease.remaining
+                } else {
+                    lease.granted
+                }
             });
-            self.0.insert(id, seconds);
+            self.seconds.insert(id, seconds);
         }
         Ok(())
     }
 
-    /// Returns the lease of a key and its remaining seconds.
+    /// Returns the lease of a key and its seconds.
     pub fn lease_of(&self, item: &KeyValue) -> Option<(LeaseId, u64)> {
-        self.0.get(&item.lease).map(|seconds| (item.lease, *seconds))
+        self.seconds.get(&item.lease).map(|seconds| (item.lease, *seconds))
     }
 }

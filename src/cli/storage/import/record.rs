@@ -1,30 +1,37 @@
-//! Records, as the readers of all formats produce them.
+//! Records, as the readers of all formats produce them, and the words for them in messages.
 
 use std::fmt;
 
 use bytes::Bytes;
 
+use crate::keys::key_encoding::printable;
+use kvraft_limits::LARGEST_REQUEST_BYTES;
 use kvraft_types::LeaseId;
 
-/// Maximum length of a record's text in bytes. A record may have 1.5 MiB, and JSON may need six
-/// bytes for each.
-pub const MAX_RECORD_BYTES: u64 = 12 << 20;
+/// Maximum length of a record's text. JSON needs up to six bytes for each byte of the largest
+/// request that `max_request_bytes` can allow. The rest is for the layout.
+pub const MAX_TEXT_BYTES: u64 = 6 * LARGEST_REQUEST_BYTES as u64 + (4 << 20);
 
-/// Record to import.
-#[derive(Debug, PartialEq, Eq)]
-pub struct ImportRecord {
+/// Maximum number of bytes that a message quotes from the input.
+const MAX_QUOTED: usize = 60;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Record {
+    pub place: Place,
     pub key: Bytes,
     pub value: Bytes,
-    /// Lease of the record and its remaining seconds.
+    /// ID of the lease in the source, and its time to live in seconds.
     pub lease: Option<(LeaseId, u64)>,
 }
 
-impl ImportRecord {
-    pub fn without_lease(key: Bytes, value: Bytes) -> Result<ImportRecord, String> {
-        if key.is_empty() {
-            return Err("the key is empty".to_owned());
-        }
-        Ok(ImportRecord { key, value, lease: None })
+impl Record {
+    /// Creates a record, which gets its place when it is collected.
+    pub fn new(key: impl Into<Bytes>, value: impl Into<Bytes>) -> Record {
+        Record { key: key.into(), value: value.into(), ..Record::default() }
+    }
+
+    pub fn size(&self) -> usize {
+        self.key.len() + self.value.len()
     }
 }
 
@@ -32,8 +39,14 @@ impl ImportRecord {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Place {
     Line(u64),
-    /// A JSON document or another tool's export may have all its records in one line.
+    /// A JSON document may have all its records in one line.
     Record(u64),
+}
+
+impl Default for Place {
+    fn default() -> Place {
+        Place::Line(0)
+    }
 }
 
 impl Place {
@@ -57,29 +70,13 @@ impl fmt::Display for Place {
     }
 }
 
-/// One step of a reader.
-#[derive(Debug, PartialEq, Eq)]
-pub enum Item {
-    /// How the input is read, in words. It precedes the first record.
-    Reading(String),
-    Record(Place, ImportRecord),
-    Blank(Place),
-    /// The text is no record, for this reason. The reader can continue after it.
-    Bad(Place, String),
-    /// Like `Bad`, but the cause is probably the encoding of the whole input.
-    NotText(Place, String),
-    /// Something that the user should know about the whole input.
-    Warning(String),
+/// Returns the beginning of a part of the input, for a message.
+pub fn quoted(text: impl AsRef<[u8]>) -> String {
+    let text = text.as_ref();
+    let omission = if text.len() > MAX_QUOTED { "…" } else { "" };
+    format!("`{}{omission}`", printable(&text[..text.len().min(MAX_QUOTED)]))
 }
 
-impl Item {
-    pub fn new(place: Place, record: Result<ImportRecord, String>) -> Item {
-        match record {
-            Ok(record) => Item::Record(place, record),
-            Err(why) => Item::Bad(place, why),
-        }
-    }
+pub fn count(number: u64, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
-
-/// Receiver of a reader's items. It fails when the import has ended.
-pub type Sink<'a> = &'a mut dyn FnMut(Item) -> std::io::Result<()>;

@@ -1,192 +1,201 @@
 //! Layout of a table: its title, its header, and the columns of the key and the value.
 //!
-//! A row with usual names, such as `key,value` or `Name,Data`, is the header, and the rows above it
-//! are a title. Nothing tells `country,capital` from a record such as `colour,blue`. Such a first
-//! row is loaded with a warning. If it has one usual name, or differs in kind from all rows below
-//! it, the user must decide.
+//! Nothing tells the header `country,capital` from the record `colour,blue`, or either from the
+//! title `Report,May`. So only three things need no option:
+//!
+//! - A header with usual names, such as `key,value`, or with those that the options name.
+//! - A title of single cells above that header.
+//! - A first record whose key has the form of the next one, as `app/a` and `app/b` have.
 
-use std::collections::BTreeSet;
-
-use bytes::Bytes;
-use csv::ByteRecord;
 use serde_json::Value;
 
 use super::rows::{MISQUOTED, Row};
-use crate::storage::import::ambiguity::Ambiguity;
-use crate::storage::import::columns::{
-    Choice, Column, Columns, is_key_name, is_value_name, quoted, same_name,
-};
-use crate::storage::import::options::{ReadingOptions, Selector};
-use crate::storage::import::record::ImportRecord;
+use crate::failure::Failure;
+use crate::storage::import::columns::{self, Choice, is_key_name, is_value_name, same_name};
+use crate::storage::import::options::{DELIMITERS, ReadingOptions, Selector};
+use crate::storage::import::record::{Record, quoted};
 
-/// Maximum number of rows in a title, without the empty ones.
-const MAX_TITLE_ROWS: usize = 10;
-
-pub struct Layout {
-    /// Line of the first row after the title.
-    first_line: u64,
-    header: Option<ByteRecord>,
-    pub header_line: Option<u64>,
+pub struct Layout<'a> {
+    header: Option<&'a Row>,
     choice: Choice,
     /// Number of columns that may have text. More text shows a value that lacks its quotes.
     width: usize,
-    /// True if a space follows each delimiter, as in a table that was typed by hand.
-    is_spaced: bool,
-    pub warnings: Vec<String>,
+    /// True if empty cells may follow, as a spreadsheet adds them.
+    may_be_padded: bool,
+    /// Whether to remove the spaces around a cell. `None` if nothing decides that.
+    trims: Option<bool>,
 }
 
 /// Returns the index of the row that has the names of the options, or else usual names.
 pub fn find_header(rows: &[Row], options: &ReadingOptions) -> Option<usize> {
-    let names = Vec::from_iter(options.selectors().filter_map(|selector| match selector {
+    let selectors = options.key_column.iter().chain(&options.value_column);
+    let names = Vec::from_iter(selectors.filter_map(|selector| match selector {
         Selector::Name(name) => Some(name),
         Selector::Number(_) => None,
     }));
-    let is_header = |row: &Row| {
-        let has =
-            |is_wanted: &dyn Fn(&str) -> bool| row.filled().any(|it| is_wanted(&row.label(it)));
-        match names.is_empty() {
-            true => has(&is_key_name) && has(&is_value_name),
-            false => has_pair(row) && names.iter().any(|name| has(&|it| same_name(it, name))),
-        }
+    let is_header = |row: &Row| match names.is_empty() {
+        true => row.cells.iter().any(is_key_name) && row.cells.iter().any(is_value_name),
+        false => names.iter().any(|name| row.cells.iter().any(|cell| same_name(cell, name))),
     };
-    rows.iter().take(MAX_TITLE_ROWS + 1).position(is_header).filter(|_| !options.no_header)
+    if options.no_header {
+        None
+    } else {
+        rows.iter().position(|row| row.is_wide() && is_header(row))
+    }
 }
 
-impl Layout {
-    /// `rows` are the first rows of the table, at least one.
-    pub fn of(rows: &[Row], options: &ReadingOptions) -> Result<Layout, Ambiguity> {
-        let declared = || rows.iter().position(has_pair).filter(|_| options.header);
-        let header = find_header(rows, options).or_else(declared);
-        let (title, body) = rows.split_at(header.unwrap_or_else(|| title_length(rows, options)));
-        let first = &body[0];
-        let columns = columns(if header.is_some() { &body[..1] } else { body }, header.is_some());
-        let choice = columns.choose(options)?;
-
-        let mut warnings = Vec::new();
-        // Above a header, a row with one cell cannot be mistaken for a record.
-        if let Some(row) = title.iter().find(|row| header.is_none() || has_pair(row)) {
-            warnings.push(format!(
-                "the lines before line {}, such as {}, are skipped as a title; --no-header loads \
-                 every line",
-                first.line,
-                quoted(&row.label(row.filled().next().unwrap_or_default())),
-            ));
+impl<'a> Layout<'a> {
+    /// Returns the layout that the first `rows` of a table show, or `None` if there are none.
+    pub fn of(
+        rows: &'a [Row],
+        delimiter: u8,
+        options: &ReadingOptions,
+    ) -> Result<Option<Layout<'a>>, Failure> {
+        let Some(first) = rows.first() else { return Ok(None) };
+        let first_wide = rows.iter().find(|row| row.is_wide()).unwrap_or(first);
+        let header = choose_header(rows, first_wide, options)?;
+        let model = header.unwrap_or(first_wide);
+        let choice = columns::choose(&model.labels(), header.is_some(), options)
+            .map_err(|failure| failure.with_context(format!("line {}", model.line)))?;
+        if header.is_none() && !options.no_header && !begins_with_record(rows, choice.key) {
+            return Err(unclear_row(first, first_wide));
         }
-        if header.is_none() && !options.no_header {
-            warnings.extend(check_first_record(body, choice)?);
-        }
-        let last_filled = columns.filled.last().map_or(0, |column| column.index);
-        Ok(Layout {
-            first_line: first.line,
-            header: header.map(|_| first.cells.clone()),
-            header_line: header.map(|_| first.line),
+        let used = model.filled().chain([choice.key]).chain(choice.value).max().unwrap_or_default();
+        // A space after each delimiter of the header shows a table that was typed by hand.
+        let is_spaced = header.is_some_and(|header| header.cells[used].starts_with(' '));
+        Ok(Some(Layout {
+            header,
             choice,
-            width: if options.value_column.is_some() { usize::MAX } else { last_filled + 1 },
-            is_spaced: header.is_some() && first.cells[last_filled].starts_with(b" "),
-            warnings,
-        })
+            width: if options.value_column.is_some() { model.cells.len() } else { used + 1 },
+            may_be_padded: DELIMITERS.contains(&delimiter),
+            trims: (options.literal || options.trim || is_spaced).then_some(!options.literal),
+        }))
+    }
+
+    pub fn describe_header(&self) -> String {
+        self.header.map_or("no header".to_owned(), |row| format!("header in line {}", row.line))
     }
 
     /// False for the title and the header, which recurs in files that were joined.
     pub fn has_record_in(&self, row: &Row) -> bool {
-        row.line >= self.first_line && self.header.as_ref() != Some(&row.cells)
+        self.header.is_none_or(|header| {
+            let is_same = |(cell, name): (&str, &str)| cell.eq_ignore_ascii_case(name);
+            let is_repeated = row.is_wide() && row.cells.iter().zip(&header.cells).all(is_same);
+            row.line > header.line && !is_repeated
+        })
     }
 
-    pub fn record(&self, row: &Row) -> Result<ImportRecord, String> {
+    /// Fails for spaces that may be a part of the data, or of the layout.
+    pub fn check_spaces(&self, row: &Row) -> Result<(), Failure> {
+        let Choice { key, value } = self.choice;
+        let is_stored = |index: usize| index == key || value.is_none_or(|value| index == value);
+        let mut cells = row.cells.iter().enumerate().take(self.width);
+        let spaced = cells.find(|&(index, cell)| {
+            is_stored(index) && !row.is_quoted[index] && cell.trim_ascii() != cell
+        });
+        let (Some((_, cell)), None) = (spaced, self.trims) else { return Ok(()) };
+        Err(Failure::usage(format!("line {}: {} has spaces around it", row.line, quoted(cell)))
+            .next("to remove the spaces around all cells without quotes, add --trim")
+            .next("to store the spaces, add --literal"))
+    }
+
+    pub fn record(&self, row: &Row) -> Result<Record, String> {
         if row.is_misquoted {
             return Err(MISQUOTED.to_owned());
         }
-        if let Some(extra) = row.filled().find(|index| *index >= self.width) {
+        let has_more_cells = row.cells.len() > self.width && !self.may_be_padded;
+        if has_more_cells || row.filled().any(|index| index >= self.width) {
             return Err(format!(
-                "it has text in column {}, after the last column; put a value that contains the \
-                 delimiter in double quotes",
-                extra + 1
+                "it has more than {} columns; put a value that contains the delimiter in quotes",
+                self.width
             ));
         }
-        let cell = |index: usize| match row.cells.get(index) {
-            Some(cell) => Ok(Bytes::copy_from_slice(self.content(cell))),
-            None => Err(format!("it ends before column {}", index + 1)),
+        let value = match self.choice.value {
+            Some(index) => self.cell(row, index)?.to_owned(),
+            None => self.as_json(row)?,
         };
-        let value = self.choice.value.map_or_else(|| Ok(self.as_json(row).into()), cell);
-        ImportRecord::without_lease(cell(self.choice.key)?, value?)
+        Ok(Record::new(self.cell(row, self.choice.key)?.to_owned(), value))
     }
 
-    fn content<'c>(&self, cell: &'c [u8]) -> &'c [u8] {
-        if self.is_spaced { cell.trim_ascii() } else { cell }
+    fn cell<'r>(&self, row: &'r Row, index: usize) -> Result<&'r str, String> {
+        let missing = || format!("{} has no column {}", quoted(row.labels().join(" ")), index + 1);
+        let cell = row.cells.get(index).ok_or_else(missing)?;
+        if self.trims != Some(true) || row.is_quoted[index] {
+            return Ok(cell);
+        }
+        match cell.trim_ascii() {
+            cell if cell.starts_with('"') => {
+                Err("a quote must directly follow the delimiter".into())
+            }
+            cell => Ok(cell),
+        }
     }
 
     /// Returns an object, or a list if the columns have no names. Every cell is a string, because
     /// `007` may be a code.
-    fn as_json(&self, row: &Row) -> String {
-        let string = |cell| Value::from(String::from_utf8_lossy(self.content(cell))).to_string();
-        let cells = row.cells.iter().take(self.width).map(string);
-        let Some(header) = &self.header else {
-            return format!("[{}]", Vec::from_iter(cells).join(","));
+    fn as_json(&self, row: &Row) -> Result<String, String> {
+        let part = |index| {
+            let cell = Value::from(self.cell(row, index)?);
+            Ok(match self.header {
+                Some(header) => format!("{}:{cell}", Value::from(header.cells[index].trim())),
+                None => cell.to_string(),
+            })
         };
-        let members = header.iter().map(string).zip(cells).map(|(name, cell)| name + ":" + &cell);
-        format!("{{{}}}", Vec::from_iter(members).join(","))
+        let parts: Result<Vec<_>, String> =
+            (0..self.width.min(row.cells.len())).map(part).collect();
+        let parts = parts?.join(",");
+        Ok(if self.header.is_some() { format!("{{{parts}}}") } else { format!("[{parts}]") })
     }
 }
 
-fn has_pair(row: &Row) -> bool {
-    row.filled().nth(1).is_some()
-}
-
-/// Returns the number of rows in the title of a table without a header.
-fn title_length(rows: &[Row], options: &ReadingOptions) -> usize {
-    // A spreadsheet pads a title with empty cells. Only its spaces tell it from a key whose value
-    // is empty.
+/// Returns the header, and fails if a row above it could be something else than a title.
+fn choose_header<'a>(
+    rows: &'a [Row],
+    first_wide: &'a Row,
+    options: &ReadingOptions,
+) -> Result<Option<&'a Row>, Failure> {
+    if options.header && options.skip_lines.is_some() {
+        return Ok(rows.first());
+    }
+    let named = find_header(rows, options).map(|index| &rows[index]);
+    let Some(header) = named.or(options.header.then_some(first_wide)) else { return Ok(None) };
+    // A header such as `,capital` has only one cell too, but not in the table's first column.
     let is_title = |row: &Row| {
-        !has_pair(row)
-            && (row.cells.len() == 1 || row.filled().any(|it| row.label(it).contains(' ')))
+        !row.is_wide() && (named.is_some() || row.filled().next() == header.filled().next())
     };
-    let length = rows.iter().take(MAX_TITLE_ROWS + 1).position(|row| !is_title(row));
-    length.filter(|_| !options.no_header).unwrap_or(0)
-}
-
-/// Returns the columns that have text in any of `rows`, with the labels of the first.
-fn columns(rows: &[Row], are_named: bool) -> Columns {
-    let indices = BTreeSet::from_iter(rows.iter().flat_map(Row::filled));
-    let column = |index| Column { index, label: rows[0].label(index).into_owned() };
-    let count = rows.iter().map(|row| row.cells.len()).max().unwrap_or_default();
-    Columns { filled: indices.into_iter().map(column).collect(), count, are_named }
-}
-
-/// Fails if the first of `rows` is probably a header, and returns a warning if it may be one.
-fn check_first_record(rows: &[Row], choice: Choice) -> Result<Option<String>, Ambiguity> {
-    let [first, others @ ..] = rows else { return Ok(None) };
-    let key = first.label(choice.key);
-    let value_column = choice.value.unwrap_or(usize::from(choice.key == 0));
-    let value = first.label(value_column);
-    let all_below = |column, is_so: fn(&str) -> bool| {
-        others.len() > 1 && others.iter().all(|row| is_so(&row.label(column)))
-    };
-    let is_no_name = |label: &str| !could_be_name(label);
-    let is_usual = |label: &str| is_key_name(label) || is_value_name(label);
-    let are_names = could_be_name(&key) && could_be_name(&value);
-    let are_words = !is_number(&key) && !is_number(&value);
-    let stands_out = is_usual(&key)
-        || is_usual(&value)
-        || all_below(choice.key, is_no_name)
-        || all_below(value_column, is_no_name);
-    let subject = format!("line {} with {} and {}", first.line, quoted(&key), quoted(&value));
-    if are_names && stands_out || are_words && all_below(choice.key, is_number) {
-        return Err(Ambiguity {
-            problem: format!("{subject} may be a header or a record"),
-            remedy: "choose with --header or --no-header",
-        });
+    match rows.iter().take_while(|row| row.line < header.line).find(|row| !is_title(row)) {
+        Some(row) => Err(unclear_row(row, header)),
+        None => Ok(Some(header)),
     }
-    let is_doubtful =
-        are_names && !others.is_empty() || are_words && all_below(value_column, is_number);
-    Ok(is_doubtful
-        .then(|| format!("{subject} is loaded as a record; if it is a header, add --header")))
 }
 
-fn is_number(label: &str) -> bool {
-    !label.is_empty() && label.chars().all(|c| c.is_ascii_digit() || "-.,".contains(c))
+/// True if the first two keys are paths, or differ only in their digits.
+fn begins_with_record(rows: &[Row], column: usize) -> bool {
+    let keys = Vec::from_iter(rows.iter().take(2).map(|row| row.cells.get(column).unwrap_or("")));
+    let letters = |key: &str| key.replace(|letter: char| letter.is_ascii_digit(), "");
+    let is_path = |key: &&str| key.contains('/') && !key.trim().contains(' ');
+    let is_numbered = |key: &&str| letters(key) != *key;
+    let is_series = matches!(keys[..], [one, other] if letters(one) == letters(other));
+    let are_paths = keys.iter().all(is_path) && !rows[0].cells.iter().any(is_value_name);
+    rows[0].cells.len() > 1 && (are_paths || is_series && keys.iter().all(is_numbered))
 }
 
-fn could_be_name(label: &str) -> bool {
-    let is_usual = |character: char| character.is_alphabetic() || " _-()".contains(character);
-    label.starts_with(char::is_alphabetic) && label.chars().all(is_usual)
+/// Asks what `row` is. `candidate`, which may be the same row, is the most likely header.
+fn unclear_row(row: &Row, candidate: &Row) -> Failure {
+    let as_header = |row: &Row| {
+        format!("if {} is the header, use --skip-lines {} --header", row.describe(), row.line - 1)
+    };
+    let failure =
+        Failure::usage(format!("{} may be a title, a header or a record", row.describe()));
+    let failure = match row.line {
+        1 if candidate.line == 1 => failure.next("if it is the header, use --header"),
+        _ if row.line == candidate.line || row.cells.len() == 1 => {
+            failure.next(as_header(candidate))
+        }
+        _ => failure.next(as_header(candidate)).next(as_header(row)),
+    };
+    let title = row.line.max(candidate.line - 1);
+    failure
+        .next("if every row is a record, use --no-header")
+        .next(format!("if the table begins after line {title}, use --skip-lines {title}"))
 }
