@@ -38,9 +38,16 @@ pub fn reserve(nodes: usize) {
     }
 }
 
-/// Returns the slots that a cluster needs. A member of etcd has a sidecar, and costs twice as much.
-pub fn slots(kind: Kind, nodes: u32) -> usize {
-    nodes as usize * if kind.is_etcd() { 2 } else { 1 }
+/// Reserves the slots of a cluster. A member of etcd needs more time, because it has a sidecar.
+pub fn reserve_cluster(kind: Kind, nodes: u32) {
+    let extra = if kind.is_etcd() { nodes / 2 } else { 0 };
+    reserve((nodes + extra) as usize);
+}
+
+/// Reserves the slots of a cluster whose scrapes must each end within a second. Prometheus needs as
+/// much time as a few nodes, and etcd's metrics are slow to produce.
+pub fn reserve_monitored_cluster(kind: Kind, nodes: u32) {
+    if kind.is_etcd() { reserve_a_core() } else { reserve(nodes as usize + 3) }
 }
 
 /// Reserves the slots of a whole core, for a test that keeps its nodes busy.

@@ -46,7 +46,7 @@ use collector::CheckedInput;
 use kvraft_client::Options;
 use loader::{Loader, Pace, Written};
 use options::ReadingOptions;
-use record::{count, quoted};
+use record::{Record, count, quoted};
 
 /// Number of records that `--dry-run` shows.
 const PREVIEW_RECORDS: usize = 10;
@@ -186,8 +186,8 @@ async fn preview(global: &Global, command: Import) -> CommandResult {
         summary.loaded += 1;
         summary.bytes += record.size() as u64;
         if first.len() < PREVIEW_RECORDS {
-            let (key, value, lease) = (&record.key, &record.value, record.lease);
-            first.push(json!(JsonPair { key, value, lease, export_records: None }));
+            let Record { key, value, lease, .. } = record;
+            first.push(json!(JsonPair { key: &key, value: &value, lease, export_records: None }));
         }
     }
     if global.output == Format::Json {

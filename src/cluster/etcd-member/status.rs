@@ -281,3 +281,6 @@ impl Member {
         status
     }
 }
+
+#[cfg(test)]
+mod tests;

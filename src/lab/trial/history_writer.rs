@@ -154,7 +154,7 @@ impl HistoryWriter {
         if let Err(too_large) = self.memory.count(line.as_bytes()) {
             self.error.get_or_insert(format!("{too_large}; use a shorter run or a lower rate"));
         }
-        if let Err(bad) = self.reader.line(&line) {
+        if let Err(bad) = self.reader.line(line) {
             self.error.get_or_insert(format!("the history is invalid: {bad}"));
         }
     }

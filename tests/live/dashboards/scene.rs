@@ -105,8 +105,7 @@ impl Look {
 
 /// Starts a cluster that a [`Scene`] can watch.
 pub fn start_cluster(kind: Kind, nodes: u32) -> TestCluster {
-    // Prometheus and Grafana's library need as much time as a few nodes.
-    node_limit::reserve(node_limit::slots(kind, nodes) + 3);
+    node_limit::reserve_monitored_cluster(kind, nodes);
     TestCluster::builder(kind, nodes).quota(QUOTA_BYTES).start()
 }
 

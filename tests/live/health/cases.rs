@@ -95,7 +95,7 @@ fn size_of(kind: Kind) -> u32 {
 
 /// Returns a builder for a cluster that Prometheus and several clients keep busy.
 fn monitored_cluster(kind: Kind) -> Builder {
-    node_limit::reserve(node_limit::slots(kind, size_of(kind)) + 3);
+    node_limit::reserve_monitored_cluster(kind, size_of(kind));
     TestCluster::builder(kind, size_of(kind))
 }
 

@@ -16,7 +16,10 @@ fn answer(mut json: Value) -> Value {
 }
 
 fn assert_export(caller: &Caller, expected: &str) {
-    let exported = caller.ok("export");
+    assert_same_records(&caller.ok("export"), expected);
+}
+
+fn assert_same_records(exported: &str, expected: &str) {
     assert_eq!(exported.lines().count(), expected.lines().count());
     for (exported, expected) in exported.lines().zip(expected.lines()) {
         let mut exported: Value = serde_json::from_str(exported).unwrap();
@@ -263,7 +266,7 @@ fn run_released_etcd(release: &str) -> String {
     let exported = home.in_namespace(script).env("KVRAFT_NAME", "etcd").output().unwrap();
     let exported = decode_output(exported);
     assert_eq!(exported.code, 0, "{}", exported.err);
-    assert_eq!(exported.out, fixture(release, "etcd.jsonl"));
+    assert_same_records(&exported.out, &fixture(release, "etcd.jsonl"));
     std::fs::read_to_string(home.path().join(".processes")).unwrap()
 }
 

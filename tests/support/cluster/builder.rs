@@ -111,7 +111,7 @@ impl Builder {
 
     /// Creates only the home and the hosts, so that a test can change them before the first start.
     pub fn without_starting(&self) -> TestCluster {
-        node_limit::reserve(node_limit::slots(self.kind, self.nodes));
+        node_limit::reserve_cluster(self.kind, self.nodes);
         let mut home = if self.is_in_memory { Home::in_memory() } else { Home::new() };
         if self.has_default_timings {
             home.caller = home.without_variable("KVRAFT_DEFAULTS");

@@ -97,8 +97,10 @@ pub fn read_lines(mut text: impl BufRead, sink: &mut Collector<'_>) -> Result<St
         // Each of several joined files may begin with a byte-order mark.
         let line = String::from_utf8_lossy(&line);
         let line = line.trim_start_matches('\u{feff}').trim();
-        let is_cut_off = !is_whole && json::parse::<&RawValue>(line).is_err();
-        if !line.is_empty() && !(is_cut_off && entries.missing > 0) {
+        // Half a line at the end of an export is a missing record, which must not be skipped.
+        let is_cut_off =
+            !is_whole && entries.missing > 0 && json::parse::<&RawValue>(line).is_err();
+        if !line.is_empty() && !is_cut_off {
             entries.add(place, line, sink)?;
         }
     }
