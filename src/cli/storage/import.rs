@@ -3,9 +3,9 @@
 //! An input is read correctly or not at all. Where it has several readings, the error shows them,
 //! with the option for each. So an import has two phases:
 //!
-//! 1. [`input`] picks the reader of the format, which passes the records to a [`collector`]. The
-//!    collector keeps them in a [`spool`], so the end of a pipe is known before the first write.
-//! 2. The [`loader`] writes them in transactions.
+//! 1. `input` picks the reader of the format, which passes the records to a `collector`. The
+//!    collector keeps them in a `spool`, so the end of a pipe is known before the first write.
+//! 2. The `loader` writes them in transactions.
 
 mod collector;
 mod columns;
