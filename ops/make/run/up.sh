@@ -17,7 +17,8 @@ if kvctl get "$last" >/dev/null 2>&1; then
     say "the sample data is loaded already"
 else
     say "loading 10,576 package records"
-    gzip -dc tests/data/packages.jsonl.gz | kvctl import -
+    # The tour reads the history, in which each record has a revision.
+    gzip -dc tests/data/packages.jsonl.gz | kvctl import - --batch 1 --in-flight 64
 fi
 
 # The supervisor polls its nodes four times a second.
