@@ -38,7 +38,7 @@ pub struct TextReader<R> {
     line: u64,
     /// `None` before the first bytes.
     has_mark: Option<bool>,
-    /// What follows `text`, if no more text does.
+    /// End of the file, or the error, that directly follows `text`.
     end: Option<Result<(), NotText>>,
 }
 

@@ -66,7 +66,7 @@ pub fn job(command: Cas) -> Job {
 }
 
 async fn run(global: &Global, command: Cas) -> CommandResult {
-    let key = command.encoding.parse_key(&command.key)?;
+    let key = command.encoding.parse_written_key(&command.key, global.output)?;
     let value = read_value(&command.new)?;
     let expected = match (&command.expect, command.expect_revision) {
         (Some(value), _) => Expected::Value(Bytes::copy_from_slice(value.as_bytes())),

@@ -86,7 +86,8 @@ async fn run(global: &Global, command: Del) -> CommandResult {
         command.confirmation.ask(global, "This deletes every key in the range.").await?;
         return delete_range(global, &cluster, keys).await;
     }
-    let keys = command.keys.iter().map(|key| command.encoding.parse_key(key));
+    let keys =
+        command.keys.iter().map(|key| command.encoding.parse_written_key(key, global.output));
     let keys = keys.collect::<Result<Vec<_>, _>>()?;
     let cluster = connection::connect(global, &command.reach, None).await?;
     if let [start, end] = &keys[..]

@@ -8,6 +8,7 @@
 use std::ffi::OsStr;
 use std::io::{self, IsTerminal};
 use std::os::unix::ffi::OsStrExt;
+use std::sync::LazyLock;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -16,7 +17,7 @@ use serde::Serialize;
 use serde::ser::{SerializeMap, Serializer};
 
 use crate::failure::Failure;
-use crate::output;
+use crate::output::{self, Format};
 use kvraft_kv::KeyValue;
 use kvraft_types::LeaseId;
 
@@ -56,6 +57,16 @@ impl Encoding {
         Ok(key)
     }
 
+    /// Decodes the key of a write. If `format` cannot show that key, the write must not begin,
+    /// because the command would fail after it has had its effect.
+    pub fn parse_written_key(self, text: &OsStr, format: Format) -> Result<Bytes, Failure> {
+        let key = self.parse_key(text)?;
+        if format == Format::Name {
+            self.name_line(&key)?;
+        }
+        Ok(key)
+    }
+
     /// Formats `bytes` on one line, without control sequences for the terminal.
     pub fn show(self, bytes: &[u8]) -> String {
         if self.hex {
@@ -70,13 +81,17 @@ impl Encoding {
     /// Returns the line for `key` in the output of `-o name`. A program gets the key unchanged,
     /// because it would not undo an escape.
     pub fn name_line(self, key: &[u8]) -> Result<Vec<u8>, Failure> {
-        if self != Encoding::default() || io::stdout().is_terminal() {
+        // A listing asks for each of its keys.
+        static IS_TERMINAL: LazyLock<bool> = LazyLock::new(|| io::stdout().is_terminal());
+        if self != Encoding::default() || *IS_TERMINAL {
             return Ok(format!("{}\n", self.show(key)).into());
         }
         // `xargs` and the shell end an argument at a zero byte, and would then name another key.
         if key.contains(&b'\n') || key.contains(&0) {
             let key = printable(key);
-            let why = format!("the key `{key}` has a line break or a zero byte, so it is no line");
+            let why = format!(
+                "the key `{key}` has a line break or a zero byte, which a list cannot show"
+            );
             return Err(Failure::failed(why).next("use -o json, or --hex in both commands"));
         }
         Ok([key, b"\n"].concat())

@@ -104,7 +104,7 @@ pub fn job(command: Put) -> Job {
 }
 
 async fn run(global: &Global, mut command: Put) -> CommandResult {
-    let key = command.encoding.parse_key(&command.key)?;
+    let key = command.encoding.parse_written_key(&command.key, global.output)?;
     let value = command.value.as_ref().map(read_value).transpose()?.unwrap_or_default();
     let shown = command.encoding.show(&key);
     let cluster = connection::connect(global, &command.reach, command.node).await?;
