@@ -8,9 +8,10 @@ use std::path::PathBuf;
 use tempfile::NamedTempFile;
 
 use crate::common::connection::{self, ConnectOptions, ReadOptions};
+use crate::common::interrupt::Interrupt;
 use crate::common::job::{Job, Needs};
 use crate::common::pages::Pages;
-use crate::failure::{CommandResult, Failure};
+use crate::failure::{CommandResult, Exit, Failure};
 use crate::keys::key_encoding::JsonPair;
 use crate::storage::snapshot::save;
 use crate::{Global, output};
@@ -54,14 +55,26 @@ pub fn job(command: Export) -> Job {
 }
 
 async fn run(global: &Global, command: Export) -> CommandResult {
-    let cluster = connection::connect(global, &command.reach, command.freshness.node).await?;
-    let extension = command.file.as_ref().and_then(|file| file.extension());
-    if extension.is_some_and(|extension| extension == "csv" || extension == "tsv") {
+    // A write to a full pipe blocks, so only the default action of a signal can end that export.
+    let Some(file) = &command.file else { return export(global, &command).await };
+    if file.extension().is_some_and(|extension| extension == "csv" || extension == "tsv") {
         output::warn("export writes JSON Lines, whatever the name of the file");
     }
+    let mut interrupt = Interrupt::new()?;
+    tokio::select! {
+        exported = export(global, &command) => exported,
+        () = interrupt.wait() => {
+            let text = format!("interrupted: {} was not written", file.display());
+            Err(Failure::new(Exit::Interrupted, text))
+        }
+    }
+}
+
+async fn export(global: &Global, command: &Export) -> CommandResult {
+    let mut sink = Sink::open(command.file.clone())?;
+    let cluster = connection::connect(global, &command.reach, command.freshness.node).await?;
     let consistency = command.freshness.consistency();
-    let mut sink = Sink::open(command.file)?;
-    let mut pages = Pages::with_prefix(command.prefix.into_bytes().into());
+    let mut pages = Pages::with_prefix(command.prefix.clone().into());
     let mut leases = LeaseTtls::new(command.leases, consistency);
     let mut records = 0;
     let mut revision = Revision(0);

@@ -166,6 +166,20 @@ fn an_interrupted_import_names_exactly_the_lines_that_it_has_written() {
 }
 
 #[test]
+fn an_interrupted_export_leaves_no_file() {
+    let cluster = TestCluster::local(3);
+    cluster.ok("chaos pause majority");
+    let directory = tempfile::tempdir().unwrap();
+    let files = || std::fs::read_dir(directory.path()).unwrap().count();
+    let file = directory.path().join("all.jsonl");
+    let export = cluster.spawn(&["export", "--file", file.to_str().unwrap(), "--timeout", "100s"]);
+    wait_until("the export has no temporary file", || files() == 1);
+    export.signal(Signal::SIGINT);
+    let export = export.wait_for_exit();
+    assert_eq!((export.code, files()), (130, 0), "{}", export.err);
+}
+
+#[test]
 fn an_import_that_loses_its_quorum_names_the_lines_in_doubt() {
     let cluster = TestCluster::local(3);
     let file = numbered_table(&cluster, |_| 1);

@@ -1,7 +1,7 @@
 //! `.env` files: the part of their syntax on which the shell and the dotenv libraries agree.
 //!
-//! They disagree on `$NAME` and on most backslashes, so those need `--literal`. Rust's dotenv
-//! libraries always replace `$NAME` with the importing user's own environment, so none is used.
+//! They disagree on `$NAME` and on most backslashes, so those need `--literal`. The crate
+//! `dotenvy` is not used, because it always replaces `$NAME` from the importing user's environment.
 
 use std::io::Read;
 
