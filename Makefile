@@ -98,7 +98,7 @@ clients: ## Run other languages' etcd clients, from their registries, against a 
 
 ## Only in test-full
 
-grafana: ## Show a partition in Grafana's image, and fail on an empty panel (needs Docker)
+grafana: ## Check the dashboards during incidents in a real Grafana (installed, or Docker)
 	@bash ops/make/test/grafana.sh
 
 kubernetes: ## Run a real Kubernetes on kvraft, and the Helm chart on it (needs root)

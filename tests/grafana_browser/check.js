@@ -1,28 +1,57 @@
-// Saves a screenshot of each dashboard in a running Grafana, and fails if a panel is empty.
+// Checks dashboards in a running Grafana, and saves screenshots. The `kvctl` on the PATH must reach
+// their cluster.
 //
-// Usage: node check.js ADDRESS START_MILLIS SCREENSHOT_DIRECTORY DASHBOARD_FILE...
+// Usage: node check.js URL START_MILLIS SCREENSHOT_PREFIX FAULT_KIND DASHBOARD_NAME...
 
-const { readFileSync } = require("node:fs");
-const { inspect, launchBrowser } = require("./panels.js");
+const { problemsOfFirstScreen, problemsOfRunbookLink } = require("./overview.js");
+const { WINDOW, launchBrowser, problemsOfPanels, settle, wholeWindow } = require("./panels.js");
 
 const TIMEOUT_MILLIS = 90_000;
 
+const [grafana, start, screenshots, fault, ...names] = process.argv.slice(2);
+
+/**
+ * Returns the dashboard as Grafana has loaded it, without the panels that do not apply.
+ * @param {string} name
+ * @returns {Promise<import("./panels.js").Dashboard>}
+ */
+async function load(name) {
+  const response = await fetch(`${grafana}/api/dashboards/uid/kvraft-${name}`);
+  return (await response.json()).dashboard;
+}
+
+/**
+ * @param {import("puppeteer-core").Page} page
+ * @param {string} name
+ * @param {() => Promise<string[]>} check
+ */
+async function report(page, name, check) {
+  const problems = await check();
+  await page.screenshot({ path: `${screenshots}-${name}.png` });
+  console.log(`${name}: ${problems.length === 0 ? "ok" : "FAILED"}`);
+  for (const problem of problems) console.log(`  ${problem}`);
+  if (problems.length > 0) process.exitCode = 1;
+}
+
 async function main() {
-  const [address, start, screenshots, ...files] = process.argv.slice(2);
   const browser = await launchBrowser();
   try {
     const page = await browser.newPage();
-    for (const file of files) {
-      /** @type {import("./panels.js").Dashboard} */
-      const dashboard = JSON.parse(readFileSync(file, "utf8"));
-      // The printed address itself must show the overview.
-      const path = dashboard.uid === "kvraft-overview" ? "" : `d/${dashboard.uid}`;
-      const url = `http://${address}/${path}?from=${start}&to=now`;
-      const problems = await inspect(page, url, dashboard, TIMEOUT_MILLIS);
-      await page.screenshot({ path: `${screenshots}/${dashboard.uid}.png` });
-      console.log(`${file}: ${problems.length === 0 ? "ok" : "FAILED"}`);
-      for (const problem of problems) console.log(`  ${problem}`);
-      if (problems.length > 0) process.exitCode = 1;
+    // The address that kvctl prints must itself show the overview.
+    const overview = await load("overview");
+    await page.setViewport(WINDOW);
+    await page.goto(`${grafana}/?from=${start}&to=now`);
+    await report(page, "first-screen", () =>
+      settle(() => problemsOfFirstScreen(page, overview), TIMEOUT_MILLIS),
+    );
+    await report(page, "runbook", () => problemsOfRunbookLink(page));
+    for (const name of names) {
+      const dashboard = await load(name);
+      await page.setViewport(wholeWindow(dashboard));
+      await page.goto(`${grafana}/d/${dashboard.uid}?from=${start}&to=now`);
+      await report(page, name, () =>
+        settle(() => problemsOfPanels(page, dashboard, fault), TIMEOUT_MILLIS),
+      );
     }
   } finally {
     await browser.close();

@@ -1,4 +1,4 @@
-// Finds the empty panels of a dashboard in a browser.
+// Finds the panels of a dashboard that are empty or cut, in a browser.
 //
 // A panel whose queries succeed may still draw nothing. So a chart counts only if its canvas has
 // coloured pixels: its axes and its grid are grey.
@@ -22,21 +22,27 @@ const CONTENT = '[data-testid="data-testid panel content"]';
 const ERROR = '[data-testid="data-testid Panel status error"]';
 const MESSAGE = '[data-testid="data-testid Panel data error message"]';
 const ANNOTATION = '[data-testid="data-testid annotation-marker"]';
+const TOOLTIP = '[data-testid="annotation-marker"]';
 
-/** Panels about trouble that a partition need not cause. They may show their `noValue`. */
+/** Panels about trouble that a fault need not cause. They may show their `noValue`. */
 const MAY_BE_IDLE = [
+  "Alerts",
   "Convicted liars",
-  "Errors",
+  "Elections",
   "Errors by reason",
+  "Link fault messages",
+  "Rejected connections",
   "Rejected messages",
   "Restarts",
   "Trials by verdict",
   "Violations by property",
 ];
 
+/** A laptop's window. */
+const WINDOW = { width: 1440, height: 900 };
 const GRID_ROW_PIXELS = 38;
-const HEADER_PIXELS = 300;
-const POLL_MILLIS = 500;
+const HEADER_PIXELS = 200;
+const POLL_MILLIS = 1000;
 
 function launchBrowser() {
   const args = process.getuid?.() === 0 ? ["--no-sandbox"] : [];
@@ -77,15 +83,54 @@ function hasDrawnData(canvas) {
 }
 
 /**
+ * Returns the texts that the reader cannot see whole without scrolling. Runs in the page.
+ * @param {Element} frame
+ */
+function cutTexts(frame) {
+  // Glyphs may reach a little beyond their box.
+  const TOLERANCE = 2;
+  const cut = [];
+  const walker = document.createTreeWalker(frame, NodeFilter.SHOW_TEXT);
+  for (let node = walker.nextNode(); node; node = walker.nextNode()) {
+    const text = node.textContent?.trim();
+    if (!text || !node.parentElement?.checkVisibility()) continue;
+    const range = document.createRange();
+    range.selectNodeContents(node);
+    const whole = range.getBoundingClientRect();
+    /** @type {Element | null} */
+    let box = node.parentElement;
+    for (; box && frame.contains(box); box = box.parentElement) {
+      if (box !== frame && getComputedStyle(box).overflow === "visible") continue;
+      const { left, right, top, bottom } = box.getBoundingClientRect();
+      const excess = [left - whole.left, whole.right - right, top - whole.top, whole.bottom - bottom];
+      if (Math.max(...excess) > TOLERANCE) {
+        cut.push(text);
+        break;
+      }
+    }
+  }
+  // A table leaves the columns that are out of view out of the page.
+  const grid = frame.querySelector('[role="grid"]');
+  if (grid && grid.scrollWidth > grid.clientWidth + TOLERANCE) cut.push("the last column");
+  return cut;
+}
+
+/** @type {(page: Page, panel: Panel) => Promise<import("puppeteer-core").ElementHandle | null>} */
+const frameOf = (page, { id }) => page.$(`[data-viz-panel-key="panel-${id}"]`);
+
+/**
  * @param {Page} page
  * @param {Panel} panel
  * @returns {Promise<string | null>} What is wrong with the panel.
  */
-async function problemOf(page, { id, type, title, fieldConfig }) {
-  const frame = await page.$(`[data-viz-panel-key="panel-${id}"]`);
+async function problemOf(page, panel) {
+  const { type, title, fieldConfig } = panel;
+  const frame = await frameOf(page, panel);
   const content = await frame?.$(CONTENT);
   if (!frame || !content) return "is missing";
   if (await frame.$(ERROR)) return "reports an error";
+  const cut = await frame.evaluate(cutTexts);
+  if (cut.length > 0) return `cuts "${cut.join('", "')}"`;
 
   const text = await content.evaluate((element) => element.textContent?.trim() ?? "");
   const { noValue = "No data" } = fieldConfig.defaults;
@@ -103,38 +148,71 @@ async function problemOf(page, { id, type, title, fieldConfig }) {
 }
 
 /**
+ * True if the pointer finds the mark of a fault of this kind. Another mark may cover it.
+ * @param {Page} page
+ * @param {string} kind
+ */
+async function showsFault(page, kind) {
+  const firstChart = await page.$(`${CONTENT}:has(${ANNOTATION})`);
+  for (const mark of (await firstChart?.$$(ANNOTATION))?.reverse() ?? []) {
+    // A refresh replaces the marks.
+    const box = await mark.boundingBox();
+    if (!box) continue;
+    await page.mouse.move(box.x + box.width / 2, box.y + box.height / 2);
+    const tooltip = await page.waitForSelector(TOOLTIP, { timeout: POLL_MILLIS }).catch(() => null);
+    const text = await tooltip?.evaluate((element) => element.textContent);
+    await page.mouse.move(0, 0);
+    if (text?.includes(kind)) return true;
+  }
+  return false;
+}
+
+/**
  * @param {Page} page
  * @param {Dashboard} dashboard
+ * @param {string} fault Kind of the fault that must have a mark.
  */
-async function currentProblems(page, dashboard) {
+async function problemsOfPanels(page, dashboard, fault) {
   const problems = [];
   for (const panel of dashboard.panels.filter(({ type }) => type !== "row")) {
     const problem = await problemOf(page, panel);
     if (problem) problems.push(`${panel.title} (${panel.type}) ${problem}`);
   }
-  if (!(await page.$(ANNOTATION))) problems.push("no annotation marks the partition");
+  if (!(await showsFault(page, fault))) problems.push(`no annotation marks the fault ${fault}`);
   return problems;
 }
 
 /**
- * Opens a dashboard, and waits until no panel is empty. The dashboard refreshes itself.
- * @param {Page} page
- * @param {string} url
+ * Returns a window that is high enough for all panels. Grafana loads only those in view.
  * @param {Dashboard} dashboard
+ */
+function wholeWindow({ panels }) {
+  const rows = Math.max(...panels.map(({ gridPos }) => gridPos.y + gridPos.h));
+  return { ...WINDOW, height: HEADER_PIXELS + rows * GRID_ROW_PIXELS };
+}
+
+/**
+ * Repeats a check until it finds no problem, because a dashboard refreshes itself.
+ * @param {() => Promise<string[]>} check
  * @param {number} timeoutMillis
  * @returns {Promise<string[]>} The problems that remain after the timeout.
  */
-async function inspect(page, url, dashboard, timeoutMillis) {
-  // Grafana loads only the panels that are in view.
-  const rows = Math.max(...dashboard.panels.map(({ gridPos }) => gridPos.y + gridPos.h));
-  await page.setViewport({ width: 1920, height: HEADER_PIXELS + rows * GRID_ROW_PIXELS });
-  await page.goto(url);
+async function settle(check, timeoutMillis) {
   const deadline = Date.now() + timeoutMillis;
   for (;;) {
-    const problems = await currentProblems(page, dashboard);
+    const problems = await check();
     if (problems.length === 0 || Date.now() >= deadline) return problems;
     await setTimeout(POLL_MILLIS);
   }
 }
 
-module.exports = { inspect, launchBrowser };
+module.exports = {
+  CONTENT,
+  WINDOW,
+  cutTexts,
+  frameOf,
+  launchBrowser,
+  problemsOfPanels,
+  settle,
+  wholeWindow,
+};

@@ -34,6 +34,7 @@ const grafana = module.require("grafana-data-bundle");
  * @property {string} title
  * @property {{w: number}} gridPos
  * @property {Target[]} targets
+ * @property {Panel[]} [panels] Those of a collapsed row.
  * @property {import("@grafana/data").FieldConfigSource} fieldConfig
  * @property {{reduceOptions: import("@grafana/data").ReduceDataOptions}} options
  */
@@ -72,6 +73,7 @@ const replaceVariables = (text) => text;
 async function query(request, target, { now, start, end, step }) {
   const expression = target.expr
     .replaceAll("$__rate_interval", `${Math.max(step + SCRAPE_SECONDS, 4 * SCRAPE_SECONDS)}s`)
+    .replaceAll("$__interval", `${step}s`)
     .replaceAll("$__range", `${request.seconds}s`)
     .replaceAll("$cluster", request.cluster)
     .replaceAll("$node", ".*");
@@ -180,10 +182,11 @@ async function main() {
     /** @type {Request} */
     const request = JSON.parse(line);
     /** @type {Panel[]} */
-    const panels = JSON.parse(readFileSync(request.dashboard, "utf8")).panels;
+    const outer = JSON.parse(readFileSync(request.dashboard, "utf8")).panels;
+    const panels = outer.flatMap((panel) => panel.panels ?? panel);
     const shown = [];
     // A heatmap takes its colours from a scheme, and not from its fields.
-    for (const panel of panels.filter(({ type }) => type !== "row" && type !== "heatmap")) {
+    for (const panel of panels.filter(({ type }) => type !== "heatmap")) {
       shown.push(await show(request, panel));
     }
     console.log(JSON.stringify(shown));

@@ -14,6 +14,8 @@ import type * as stat from
   '@grafana/schema/dist/esm/raw/composable/stat/panelcfg/x/StatPanelCfg_types.gen';
 import type * as table from
   '@grafana/schema/dist/esm/raw/composable/table/panelcfg/x/TablePanelCfg_types.gen';
+import type * as text from
+  '@grafana/schema/dist/esm/raw/composable/text/panelcfg/x/TextPanelCfg_types.gen';
 import type * as timeline from
 '@grafana/schema/dist/esm/raw/composable/statetimeline/panelcfg/x/StateTimelinePanelCfg_types.gen';
 import type * as timeseries from
@@ -35,7 +37,16 @@ type With<T, More> = Omit<T, keyof More> & More;
 /** The data source selected at the top of the dashboard, whatever that Grafana calls it. */
 type DataSource = { type: 'prometheus'; uid: '${datasource}' };
 
-type Query = With<PrometheusDataQuery, { datasource: DataSource }>;
+/** `kvctl ops up` applies the variants, and Grafana ignores them. */
+type Variants = { raft?: null; byzantine?: null; etcd?: string | null };
+
+type Query = With<PrometheusDataQuery, { datasource: DataSource; variants?: Variants }>;
+
+/** Settings of a column in Grafana 11. Later versions convert them. */
+type Column = With<
+  table.FieldConfig,
+  { hidden?: boolean; cellOptions: table.FieldConfig['cellOptions'] & { wrapText?: boolean } }
+>;
 
 /** The individual settings of `T`, as an override names them. */
 type Setting<T, Prefix extends string = ''> = {
@@ -66,7 +77,8 @@ type Panel =
   | PanelOf<'heatmap', heatmap.Options, heatmap.FieldConfig>
   | PanelOf<'stat', stat.Options>
   | PanelOf<'state-timeline', timeline.Options, timeline.FieldConfig>
-  | PanelOf<'table', table.Options, table.FieldConfig>
+  | PanelOf<'table', table.Options, Column>
+  | With<grafana.Panel, { type: 'text'; gridPos: grafana.GridPos; options: text.Options }>
   | PanelOf<'timeseries', timeseries.Options, timeseries.FieldConfig>;
 
 type Row = With<
@@ -105,8 +117,8 @@ export type Dashboard = Json<
     grafana.Dashboard,
     {
       id: null;
-      annotations: { list: Annotation[] };
-      templating: { list: Variables };
+      annotations?: { list: Annotation[] };
+      templating?: { list: Variables };
       panels: (Panel | Row)[];
     }
   >

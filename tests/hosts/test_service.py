@@ -77,6 +77,8 @@ class Service(HostsTest):
         self.assertRegex(self.kvctl("env").stdout, "ETCDCTL_ENDPOINTS=.?https://h1:2379")
         metrics = self.probe("h1", "metrics")[1]
         for dashboard in (ROOT / "dashboards").glob("*.json"):
+            if dashboard.stem == "runbooks":
+                continue
             source = re.search(r"label_values\((\w+).*, cluster\)", dashboard.read_text())
             self.assertIn(source[1], metrics)
         del self.environment["KVRAFT_CERT"], self.environment["KVRAFT_KEY"]

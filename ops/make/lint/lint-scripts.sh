@@ -31,6 +31,7 @@ done < <(
 ruff check --no-cache --config ops/make/lint/ruff.toml "${python[@]}"
 ruff format --no-cache --config ops/make/lint/ruff.toml --check "${python[@]}"
 mypy --strict --scripts-are-modules --cache-dir "$target/lint/mypy" "${typed[@]}"
+python3 dashboards/source/generate.py --check
 shellcheck --external-sources "${shell[@]}"
 NODE_PATH=$target/lint/node/node_modules \
     eslint --config ops/make/lint/eslint.config.cjs --max-warnings 0 "${javascript[@]}"

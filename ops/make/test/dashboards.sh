@@ -15,5 +15,5 @@ need_grafana_library
 cp tests/grafana_display/{display.js,tsconfig.json} "$target/grafana_display/"
 node "$place/node_modules/typescript/bin/tsc" --project "$target/grafana_display"
 
-# `make grafana` needs Docker, but its checker can be tested without.
+# `make grafana` needs Grafana, but its checker can be tested without.
 TESTS=checker bash ops/make/test/grafana.sh

@@ -11,14 +11,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{NodeStatus, Role};
 use kvraft_consensus::FaultModel;
-use kvraft_health::{ClusterObservation, Condition, Health, MemberObservation};
+use kvraft_health::{ClusterObservation, Condition, Health, MemberObservation, Trouble};
 use kvraft_types::NodeId;
 
 /// Problems that one node can see.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OwnView {
-    /// Each member, with true if it has a problem. Only a leader judges other members.
-    pub impaired: BTreeMap<NodeId, bool>,
+    /// Each member, with its problem. Only a leader judges other members.
+    pub troubles: BTreeMap<NodeId, Option<Trouble>>,
     /// True if no put can succeed on any node. A node that is out of touch cannot know that.
     pub are_writes_blocked: bool,
     /// True if the node's clients can read and write.
@@ -40,14 +40,17 @@ impl OwnView {
             has_served_read: false,
         });
         let leads = status.role == Role::Leader && model.capabilities().stable_leader;
-        let has_problem = |node| report.problems.iter().any(|it| it.nodes.contains(&node));
-        let is_impaired = |node: NodeId| (leads || node == status.node) && has_problem(node);
+        let lacks_leader = model.capabilities().stable_leader && status.leader.is_none();
+        let judged = |node: NodeId| {
+            let is_known = leads || node == status.node;
+            (node, if is_known { report.trouble_of(node, lacks_leader) } else { None })
+        };
         let is_in_touch = leads || condition.not_ready.is_none();
         let are_writes_blocked = is_in_touch && report.health == Health::NotReady;
         let has_own_failure =
             condition.not_ready.is_some() || condition.failure.is_some() || status.disk_full;
         OwnView {
-            impaired: members.iter().map(|node| (*node, is_impaired(*node))).collect(),
+            troubles: members.iter().copied().map(judged).collect(),
             are_writes_blocked,
             is_serving: !are_writes_blocked && !has_own_failure,
             is_working: condition.not_ready.is_none() && report.absence_of(status.node).is_none(),
@@ -95,7 +98,7 @@ mod tests {
         let mut condition = Condition::default();
         change(&mut status, &mut condition);
         let view = OwnView::of(FaultModel::Crash, &status, &condition);
-        let impaired = view.impaired.iter().filter(|(_, is_impaired)| **is_impaired);
+        let impaired = view.troubles.iter().filter(|(_, trouble)| trouble.is_some());
         (impaired.map(|(member, _)| member.0).collect(), view.are_writes_blocked)
     }
 

@@ -38,6 +38,7 @@ mod report;
 mod speed;
 mod stalls;
 pub mod timeouts;
+mod trouble;
 
 pub use condition::{Access, Alarm, Condition, DatabaseSize, Failure, Stall, StateSummary};
 pub use judgement::judge;
@@ -48,6 +49,7 @@ pub use report::{Health, HealthReport, LongestLog, Problem, ProblemKind};
 pub use speed::describe_handover;
 pub use stalls::{LogProgress, PeerProgress, StallDetector};
 pub use timeouts::ElectionTimeout;
+pub use trouble::Trouble;
 
 #[cfg(test)]
 mod tests;

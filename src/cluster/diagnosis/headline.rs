@@ -9,7 +9,7 @@ use std::fmt;
 use serde::Serialize;
 
 use kvraft_consensus::roster::{Absence, Member, MemberRole, Roster};
-use kvraft_health::{Health, HealthReport, ProblemKind};
+use kvraft_health::{Health, HealthReport, ProblemKind, Trouble};
 use kvraft_types::NodeId;
 
 #[derive(Clone, Debug, Serialize)]
@@ -20,6 +20,8 @@ pub struct Headline {
     writes: &'static str,
     /// The health, as a word of JSON.
     severity: &'static str,
+    #[serde(skip)]
+    troubles: BTreeMap<NodeId, Option<Trouble>>,
     /// Nodes that are behind or under repair for a reason that the headline does not give.
     #[serde(skip)]
     vague: Vec<NodeId>,
@@ -28,28 +30,6 @@ pub struct Headline {
     missing_quorum: Option<(usize, usize)>,
     #[serde(skip)]
     has_repair: bool,
-}
-
-/// Problem of a node. The headline lists them in this order.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Trouble {
-    CutOff,
-    CutOffFromLeader,
-    Down,
-    Paused,
-    Silent,
-    Starting,
-    Repairing,
-    DiskFull,
-    Stalled,
-    Slow,
-    StateDiffers,
-    OverQuota,
-    OutOfMemory,
-    Overloaded,
-    Failing,
-    WithoutLeader,
-    Behind,
 }
 
 /// The facts that decide the headline.
@@ -103,7 +83,7 @@ impl Headline {
     ) -> Headline {
         let has_leaders = roster.model().capabilities().stable_leader;
         let trouble = |member: &Member| {
-            (member.node, own_trouble(member, health, has_leaders && !has_leader(member.node)))
+            (member.node, health.trouble_of(member.node, has_leaders && !has_leader(member.node)))
         };
         let takes_part = |absence| match absence {
             Absence::Down | Absence::Paused | Absence::Repairing => false,
@@ -126,6 +106,12 @@ impl Headline {
         self.severity != Health::NotReady.as_str()
     }
 
+    /// Returns each node with its problem. Unlike the text, this names a node that only lacks the
+    /// leader which the whole cluster lacks.
+    pub fn troubles(&self) -> &BTreeMap<NodeId, Option<Trouble>> {
+        &self.troubles
+    }
+
     pub(crate) fn is_vague_about(&self, node: NodeId) -> bool {
         self.vague.contains(&node)
     }
@@ -135,29 +121,6 @@ impl Headline {
         let exception = if self.has_repair { ", and one under repair does not count" } else { "" };
         Some(format!("{quorum} of {voters} voters must run and reach each other{exception}"))
     }
-}
-
-fn own_trouble(member: &Member, health: &HealthReport, lacks_leader: bool) -> Option<Trouble> {
-    let problem = health.problems.iter().find(|problem| problem.nodes.contains(&member.node));
-    Some(match member.absence {
-        Some(Absence::Down) => Trouble::Down,
-        Some(Absence::Paused) => Trouble::Paused,
-        Some(Absence::Silent) => Trouble::Silent,
-        Some(Absence::Starting) => Trouble::Starting,
-        Some(Absence::Repairing) => Trouble::Repairing,
-        _ => match problem?.kind {
-            ProblemKind::DiskFull => Trouble::DiskFull,
-            ProblemKind::Stalled => Trouble::Stalled,
-            ProblemKind::Slow => Trouble::Slow,
-            ProblemKind::StatesDiffer => Trouble::StateDiffers,
-            ProblemKind::OverQuota => Trouble::OverQuota,
-            ProblemKind::OutOfMemory => Trouble::OutOfMemory,
-            ProblemKind::Overloaded => Trouble::Overloaded,
-            ProblemKind::Failing => Trouble::Failing,
-            _ if lacks_leader => Trouble::WithoutLeader,
-            _ => Trouble::Behind,
-        },
-    })
 }
 
 impl Situation {
@@ -191,7 +154,9 @@ impl Situation {
         let vague = groups.iter().filter(|group| is_vague(*group.0)).flat_map(|(_, nodes)| nodes);
         let members = self.roster.members().iter();
         let voters = members.filter(|member| member.role != MemberRole::Learner).count();
+        let troubles = self.nodes.iter().map(|(node, own)| (*node, self.trouble(*node).or(*own)));
         Headline {
+            troubles: troubles.collect(),
             nodes: parts.join(", "),
             writes,
             severity: self.health.as_str(),

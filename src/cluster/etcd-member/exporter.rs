@@ -18,7 +18,7 @@ use kvraft_consensus::FaultModel;
 use kvraft_control::own_view::OwnView;
 use kvraft_control::{NodeStatus, Role};
 use kvraft_etcd_client::scrape::Sample;
-use kvraft_health::{Alarm, Condition, Failure, assumed_match};
+use kvraft_health::{Alarm, Condition, Failure, Trouble, assumed_match};
 use kvraft_observe::{ExtraRoutes, HttpLimits, HttpServer, ProbeSource, Registry, RouteBody};
 
 pub fn start(address: SocketAddr, member: Rc<Member>) -> Result<HttpServer> {
@@ -85,8 +85,12 @@ fn health(status: &NodeStatus, condition: &Condition) -> Vec<String> {
         format!("kvraft_serving {}", u8::from(view.is_serving)),
         format!("kvraft_working {}", u8::from(view.is_working)),
     ];
-    for (member, is_impaired) in view.impaired {
-        let value = u8::from(is_impaired);
+    for (member, trouble) in view.troubles {
+        let health = Trouble::label(trouble);
+        lines.push(format!(
+            "kvraft_member_health_info{{health=\"{health}\",member=\"{member}\"}} 1"
+        ));
+        let value = u8::from(trouble.is_some());
         lines.push(format!("kvraft_member_impaired{{member=\"{member}\"}} {value}"));
     }
     lines

@@ -13,7 +13,8 @@ use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use super::files::{HOME_DASHBOARD, MonitoringPaths, create};
+use super::dashboards::HOME_DASHBOARD;
+use super::files::{MonitoringPaths, create};
 use super::grafana::{self, GrafanaSettings};
 use kvraft_config::{ClusterDirectory, replace_file};
 

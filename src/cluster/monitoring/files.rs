@@ -24,27 +24,18 @@ use std::path::{Path, PathBuf};
 use serde::Serialize;
 
 use super::alert_windows::shortened;
+use super::dashboards::{HOME_DASHBOARD, Variant};
 use super::grafana::{self, GrafanaSettings};
-use super::{MonitoringSettings, Sidecar, etcd_dashboards};
+use super::{MonitoringSettings, Sidecar};
 use kvraft_config::etcd::settings_file;
 use kvraft_config::{ClusterConfig, ClusterDirectory, replace_file};
 use kvraft_control::AlertWindows;
 use kvraft_net::tls::cluster_mode;
 use kvraft_observe::MetricsToken;
 
-/// Rules, alerts and dashboards of the project, as shipped.
+/// Rules and alerts of the project, as shipped.
 const RULES: &str = include_str!("assets/rules.yml");
 const ALERTS: &str = include_str!("assets/alerts.yml");
-const DASHBOARDS: [(&str, &str); 5] = [
-    (HOME_DASHBOARD, include_str!("assets/overview.json")),
-    ("raft.json", include_str!("assets/raft.json")),
-    ("storage.json", include_str!("assets/storage.json")),
-    ("clients.json", include_str!("assets/clients.json")),
-    ("chaos.json", include_str!("assets/chaos.json")),
-];
-
-/// Dashboard that Grafana shows first.
-pub(crate) const HOME_DASHBOARD: &str = "overview.json";
 
 /// Configuration of Prometheus. It has the same two jobs as the example in `ops/prometheus`, but
 /// scrapes more often: all targets are on one machine, and injected faults may last only seconds.
@@ -158,16 +149,17 @@ impl MonitoringPaths {
         self.write_grafana(ops)
     }
 
-    /// Returns the file name and the text of each dashboard, for the cluster's engine.
+    /// Returns the file name and the text of each dashboard, for the cluster's kind.
     pub(crate) fn dashboard_texts(&self) -> io::Result<Vec<(&'static str, String)>> {
-        let runs_etcd = settings_file(self.cluster.path()).exists();
-        let mut texts = Vec::new();
-        for (name, shipped) in DASHBOARDS {
-            let text =
-                if runs_etcd { etcd_dashboards::adapt(shipped)? } else { shipped.to_owned() };
-            texts.push((name, text));
-        }
-        Ok(texts)
+        let config = ClusterConfig::read(&self.cluster.cluster_toml());
+        let variant = if settings_file(self.cluster.path()).exists() {
+            Variant::Etcd
+        } else if config.is_ok_and(|config| !config.consensus.capabilities().stable_leader) {
+            Variant::Byzantine
+        } else {
+            Variant::Raft
+        };
+        Ok(variant.dashboards()?)
     }
 
     /// Copies the token for the metrics, and returns false if there is none. Prometheus could not
@@ -189,6 +181,8 @@ impl MonitoringPaths {
             replace_file(&provisioning.join(name), text.as_bytes())?;
         }
         let Some(grafana) = &ops.grafana else { return Ok(()) };
+        // Grafana logs errors at each start while its directory for plugins is missing.
+        create(&self.data(Sidecar::Grafana).join("plugins"))?;
         let settings = GrafanaSettings {
             program: Some(&grafana.program),
             address: grafana.at,

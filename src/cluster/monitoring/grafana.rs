@@ -56,6 +56,8 @@ check_for_plugin_updates = false
 news_feed_enabled = false
 [security]
 disable_gravatar = true
+[snapshots]
+external_enabled = false
 [log]
 mode = console
 level = warn
@@ -101,6 +103,7 @@ impl GrafanaSettings<'_> {
              [plugins]\n\
              disable_plugins = {unused_plugins}\n\
              preinstall_auto_update = false\n\
+             plugin_admin_enabled = false\n\
              public_key_retrieval_disabled = true\n\
              {FIXED_SETTINGS}",
             data = ini_text(self.data)?,

@@ -1,17 +1,21 @@
 //! Metrics of the supervisor.
 //!
 //! Every series exists from the start. Those of a node exist as soon as the supervisor knows the
-//! node.
+//! node. The exceptions end in `_info`: their labels hold the words that the dashboards show.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 
 use prometheus::{IntCounter, IntCounterVec};
 
+use kvraft_advice::{Advice, Command, Kvctl};
 use kvraft_chaos::catalog::Layer;
 use kvraft_chaos::client::{self, ClientFault};
-use kvraft_chaos::{Fault, FaultKind};
+use kvraft_chaos::{Fault, FaultId, FaultKind};
 use kvraft_control::{ClusterStatus, EventKind, State, VerdictReport};
-use kvraft_health::{HealthReport, ProblemKind};
+use kvraft_diagnosis::remedy::Store;
+use kvraft_diagnosis::{Access, Diagnosis};
+use kvraft_health::{HealthReport, ProblemKind, Trouble};
 use kvraft_observe::{MetricError, Registry, report};
 use kvraft_process::lifecycle::StartReason;
 use kvraft_types::NodeId;
@@ -134,6 +138,7 @@ impl Metrics {
     /// Reports the `active` faults of clients.
     pub(crate) fn refresh_clients<'f>(&self, active: impl Iterator<Item = &'f ClientFault>) {
         let active = Vec::from_iter(active);
+        active.iter().for_each(|fault| self.describe_fault(fault.id, &fault.spec));
         for name in client::ALL.map(|fault| fault.name) {
             let faults = active.iter().filter(|fault| fault.spec.kind.name() == name);
             let targets = faults.clone().map(|fault| (fault.spec.client.clone(), true));
@@ -167,6 +172,33 @@ impl Metrics {
         }
     }
 
+    /// Reports the words of `kvctl cluster status`. Its details are left out, because their figures
+    /// would start a new series with each scrape.
+    pub(crate) fn refresh_diagnosis(&self, status: &ClusterStatus, store: Store<'_>) {
+        let diagnosis = Diagnosis::of(status);
+        let convicted = status.convicted();
+        for (node, trouble) in diagnosis.headline.troubles() {
+            let has_lied = convicted.contains(node);
+            let health = if has_lied { "has-lied" } else { Trouble::label(*trouble) };
+            report! { self.registry;
+                Gauge "kvraft_supervisor_node_health_info" {health: health, node: node} = true,
+                    "Always 1; the label names the node's problem, or is `healthy`.";
+            }
+        }
+        let liars = convicted.iter().map(|node| format!("node {node} has lied; "));
+        let summary = format!("{}{}", String::from_iter(liars), diagnosis.headline);
+        // The shell of the dashboard's reader may have selected another cluster.
+        let mut remedy = diagnosis.remedy(&Kvctl::named(&status.name), store, Access::Supervisor);
+        if remedy.is_none() && !convicted.is_empty() {
+            remedy = Some(Advice::run("check the evidence", Command::runbook("liar")));
+        }
+        let remedy = remedy.map(String::from).unwrap_or_default();
+        report! { self.registry;
+            Gauge "kvraft_supervisor_diagnosis_info" {remedy: remedy, summary: summary} = true,
+                "Always 1; the labels hold the first line of the diagnosis, and the next step.";
+        }
+    }
+
     /// Reports the nodes and the active `faults`, with drills in their hidden form.
     pub fn refresh(&self, status: &ClusterStatus, faults: &[Fault]) {
         report! { self.registry;
@@ -197,6 +229,7 @@ impl Metrics {
     }
 
     fn refresh_faults(&self, status: &ClusterStatus, faults: &[Fault]) {
+        faults.iter().for_each(|fault| self.describe_fault(fault.id, fault));
         let ids: Vec<String> = status.nodes.iter().map(|node| node.node.to_string()).collect();
         let links: Vec<String> = ids
             .iter()
@@ -215,6 +248,13 @@ impl Metrics {
             let faults = faults.iter().filter(|fault| fault.spec.kinds().contains(kind));
             targets.extend(faults.clone().flat_map(Fault::targets).map(|name| (name, true)));
             self.report_faults(kind.name(), faults.count(), &targets);
+        }
+    }
+
+    fn describe_fault(&self, id: FaultId, fault: &impl Display) {
+        report! { self.registry;
+            Gauge "kvraft_chaos_fault_info" {fault: fault, id: id} = true,
+                "1 for each active fault; the label holds the arguments of `kvctl chaos`.";
         }
     }
 

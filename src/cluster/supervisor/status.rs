@@ -11,6 +11,7 @@ use kvraft_control::{
     Action, ClusterStatus, ControlRefusal, EndedFault, Event, HealResult, InjectionResult,
     Throughput,
 };
+use kvraft_diagnosis::remedy::Store;
 use kvraft_net::tls::cluster_credentials;
 use kvraft_observe::{ProbeSource, TlsMetrics};
 use kvraft_types::NodeId;
@@ -31,9 +32,18 @@ pub(super) struct SupervisorProbe(pub Rc<Supervisor>, pub TlsMetrics);
 impl ProbeSource for SupervisorProbe {
     fn refresh(&self) {
         let status = self.0.status();
-        self.0.cluster.metrics.refresh(&status, &self.0.cluster.state().chaos.shown());
-        self.0.cluster.metrics.refresh_health(&status.health);
-        self.0.cluster.metrics.refresh_clients(self.0.cluster.state().clients.active());
+        let cluster = &self.0.cluster;
+        cluster.metrics.refresh(&status, &cluster.state().chaos.shown());
+        cluster.metrics.refresh_health(&status.health);
+        cluster.metrics.refresh_clients(cluster.state().clients.active());
+        // The remedy is for a cluster of this machine.
+        if cluster.remote.is_none() {
+            let is_etcd = !cluster.engine.has_native_api();
+            let mut running = status.nodes.iter().filter(|node| node.pid.is_some());
+            let member = running.find_map(|node| node.grpc);
+            let store = if is_etcd { Store::LocalEtcd(member) } else { Store::Kvraft };
+            cluster.metrics.refresh_diagnosis(&status, store);
+        }
         self.1.refresh();
     }
 

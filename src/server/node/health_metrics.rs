@@ -1,6 +1,7 @@
 //! Metrics from which a query can tell the cluster's health without a supervisor.
 
 use kvraft_control::own_view::OwnView;
+use kvraft_health::Trouble;
 use kvraft_observe::{Registry, report};
 use kvraft_types::NodeId;
 
@@ -21,9 +22,12 @@ pub fn report(
         Gauge "kvraft_working" = view.is_working,
             "1 if this node is in touch with the others and can store entries.";
     }
-    for (&member, &is_impaired) in &view.impaired {
+    for (&member, &trouble) in &view.troubles {
         report! { registry;
-            Gauge "kvraft_member_impaired" {member: member} = is_impaired,
+            Gauge "kvraft_member_health_info" {health: Trouble::label(trouble), member: member}
+                = true,
+                "Always 1; the label names the problem that this node sees in the member.";
+            Gauge "kvraft_member_impaired" {member: member} = trouble.is_some(),
                 "1 if the member has a problem that `kvctl cluster status` would name. Only a \
                  leader judges other members.";
             Counter "kvraft_missed_turns_total" {member: member} = missed_turns(member),

@@ -1,7 +1,7 @@
 //! Dashboards, rules and alerts. A real Prometheus evaluates each expression while it scrapes a
 //! real cluster with injected faults.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
@@ -10,7 +10,7 @@ use serde_json::Value;
 use crate::support::prometheus::Prometheus;
 use crate::support::{Caller, Kind, TestCluster, decode_output, wait_for, wait_until};
 
-/// Returns the shipped dashboards by file name.
+/// Returns the shipped dashboards that have queries, by file name.
 fn dashboards() -> BTreeMap<String, Value> {
     dashboards_in(concat!(env!("CARGO_MANIFEST_DIR"), "/dashboards").as_ref())
 }
@@ -19,6 +19,7 @@ fn dashboards_in(directory: &Path) -> BTreeMap<String, Value> {
     let files = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
     files
         .filter(|path| path.extension().is_some_and(|it| it == "json"))
+        .filter(|path| !path.ends_with("runbooks.json"))
         .map(|path| {
             let name = path.file_name().unwrap().to_str().unwrap().to_owned();
             let text = fs::read_to_string(&path).unwrap();
@@ -52,60 +53,13 @@ fn substitute_variables(expression: &str) -> String {
     for (variable, value) in values {
         text = text.replace(variable, value);
     }
-    assert!(!text.contains('$'), "unknown variable: {text}");
+    // `label_replace` names its group so.
+    assert!(!text.replace("$1", "").contains('$'), "unknown variable: {text}");
     text
 }
 
 fn text<'v>(value: &'v Value, what: &str) -> &'v str {
     value.as_str().unwrap_or_else(|| panic!("{what}: {value}"))
-}
-
-#[test]
-fn dashboards_are_portable_and_consistent() {
-    let mut uids = BTreeSet::new();
-    for (file, dashboard) in dashboards() {
-        assert!(uids.insert(text(&dashboard["uid"], &file).to_owned()), "{file}: its uid is used");
-        assert!(dashboard["id"].is_null(), "{file} has a fixed id");
-        assert!(dashboard["tags"].as_array().unwrap().contains(&"kvraft".into()), "{file}");
-        let variables = dashboard["templating"]["list"].as_array().unwrap();
-        let names: Vec<_> = variables.iter().map(|it| text(&it["name"], &file)).collect();
-        assert!(names.starts_with(&["datasource", "cluster"]), "{file}: {names:?}");
-        let links = dashboard["links"].as_array().unwrap();
-        assert!(links.iter().any(|link| link["type"] == "dashboards"), "{file} leads nowhere");
-        let mut ids = BTreeSet::new();
-        for panel in panels(&dashboard) {
-            let title = format!("{file}, {}", text(&panel["title"], &file));
-            assert!(ids.insert(panel["id"].as_u64().unwrap()), "{title}: its id is used");
-            let description = text(&panel["description"], &title);
-            assert!(description.contains("Good"), "{title} does not describe a healthy value");
-            assert_eq!(panel["datasource"]["uid"], "${datasource}", "{title}");
-            for target in panel["targets"].as_array().unwrap() {
-                assert_eq!(target["datasource"]["uid"], "${datasource}", "{title}");
-                let expression = text(&target["expr"], &title);
-                assert!(
-                    expression.contains("$cluster"),
-                    "{title} does not select a cluster: {expression}"
-                );
-            }
-        }
-    }
-    assert!(uids.len() >= 5, "{uids:?}");
-}
-
-/// Grafana 10 and 11 read `expr` and `step`, and later versions read `target`.
-#[test]
-fn every_annotation_has_its_query_in_both_forms() {
-    for (file, dashboard) in dashboards() {
-        for annotation in dashboard["annotations"]["list"].as_array().unwrap() {
-            let target = &annotation["target"];
-            assert_eq!(text(&annotation["expr"], &file), text(&target["expr"], &file), "{file}");
-            assert_eq!(
-                text(&annotation["step"], &file),
-                text(&target["interval"], &file),
-                "{file}"
-            );
-        }
-    }
 }
 
 fn generate_activity(cluster: &TestCluster) {
@@ -156,7 +110,7 @@ fn every_expression_of_every_panel_finds_its_data() {
     let mut empty = expressions(dashboards());
     assert!(empty.len() > 100, "{}", empty.len());
     empty.retain(|(_, expression)| !has_data(&prometheus, expression));
-    // The remaining panels need a hidden fault or a node that is down.
+    // The remaining panels need a hidden fault or an alert.
     cluster.ok("chaos heal");
     let _drill =
         cluster.spawn("chaos drill --within 1s --patience 1m --exercise dead-follower --seed 1");
@@ -175,9 +129,8 @@ fn the_dashboards_of_an_etcd_have_no_empty_panel() {
     let prometheus = Prometheus::of_cluster(&cluster);
     let mut empty = expressions(dashboards_in(&cluster.path().join("default/ops/dashboards")));
     assert!(empty.len() > 80, "{}", empty.len());
-    // These need a drill or a node that is down. The supervisor reports both for either engine.
-    let exceptions = ["kind=\"hidden\"", "< count(up"];
-    empty.retain(|(_, expression)| !exceptions.iter().any(|it| expression.contains(it)));
+    // This needs a drill, which the supervisor reports for either engine.
+    empty.retain(|(_, expression)| !expression.contains("kind=\"hidden\""));
     wait_for(|| {
         // Rates need a request and a new fault between two scrapes.
         cluster.run("chaos heal");
@@ -217,45 +170,6 @@ fn every_variable_has_values_and_every_annotation_is_valid() {
         let annotations = annotations.iter().filter_map(|it| it["target"]["expr"].as_str());
         assert!(annotations.clone().count() > 0, "{file} draws no faults");
         annotations.for_each(|it| drop(prometheus.query(&substitute_variables(it))));
-    }
-}
-
-/// Returns the times of the steps at which Grafana draws an annotation in the last minute.
-fn marked_steps(prometheus: &Prometheus, annotation: &Value) -> Vec<u64> {
-    let step = text(&annotation["step"], "step");
-    let seconds: u64 = step.strip_suffix('s').unwrap().parse().unwrap();
-    // Grafana takes a query's own step as the scrape interval, and a rate covers four of those.
-    let query = text(&annotation["expr"], "expr")
-        .replace("$__rate_interval", &format!("{}s", 4 * seconds))
-        .replace("$__interval", step);
-    let series = prometheus.query(&format!("sum({})[1m:{step}]", substitute_variables(&query)));
-    let points = series[0]["values"].as_array().into_iter().flatten();
-    points.map(|point| point[0].as_f64().unwrap() as u64).collect()
-}
-
-#[test]
-#[ignore = "needs Prometheus"]
-fn each_fault_and_each_election_is_one_mark() {
-    let cluster = TestCluster::builder(Kind::Local, 3).steady_leader().start();
-    let prometheus = Prometheus::attach(&cluster);
-    let now = || prometheus.query("time()")[0].as_f64().unwrap() as u64;
-    let annotations = dashboards()["overview.json"]["annotations"]["list"].clone();
-    for (file, dashboard) in dashboards() {
-        assert_eq!(dashboard["annotations"]["list"], annotations, "{file}");
-    }
-    let wait_for_new_steps = || {
-        let began = now();
-        wait_until("the time stands still", || now() > began + 5);
-    };
-    wait_for_new_steps();
-    for count in 1..=2 {
-        cluster.ok("chaos delay 1ms");
-        cluster.ok("leader transfer");
-        wait_for_new_steps();
-        for annotation in annotations.as_array().unwrap() {
-            let steps = marked_steps(&prometheus, annotation);
-            assert_eq!(steps.len(), count, "{}: {steps:?}", annotation["name"]);
-        }
     }
 }
 

@@ -20,9 +20,10 @@ fn scrape_targets(cluster: &TestCluster) -> Vec<(String, String)> {
     nodes.chain([("the supervisor".to_owned(), supervisor)]).collect()
 }
 
-/// Returns the names of all series, with their labels.
+/// Returns the names of all series with their labels, except those whose labels describe a state.
 fn series(text: &str) -> BTreeSet<String> {
     let samples = text.lines().filter(|line| !line.starts_with('#') && !line.is_empty());
+    let samples = samples.filter(|line| !line.contains("_info{"));
     samples.map(|line| line.rsplit_once(' ').unwrap().0.to_owned()).collect()
 }
 
@@ -155,6 +156,7 @@ fn the_manual_lists_every_metric() {
     let cluster = TestCluster::local(3);
     // This mode adds the metrics of TLS, and still accepts a scrape in plain text.
     cluster.ok("cluster tls allow");
+    cluster.ok("chaos delay 1ms");
     let targets = scrape_targets(&cluster);
     for ((target, address), heading) in [(&targets[0], "Nodes"), (&targets[3], "The supervisor")] {
         let exported = manual_rows(&scrape(address));

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde::Deserialize;
+use serde_json::Value;
 
 use crate::support::Background;
 use crate::support::programs::in_own_session;
@@ -16,6 +17,18 @@ pub const DASHBOARDS: [&str; 5] = ["overview", "raft", "storage", "clients", "ch
 pub const DEFAULT_RANGE: Duration = Duration::from_secs(15 * 60);
 
 const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/grafana_display/display.js");
+
+/// Returns the JSON of a dashboard, as users import it.
+pub fn shipped(dashboard: &str) -> Value {
+    let path = format!("{}/dashboards/{dashboard}.json", env!("CARGO_MANIFEST_DIR"));
+    serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap()
+}
+
+pub fn panel_of(dashboard: &str, kind: &str, title: &str) -> Value {
+    let dashboard = shipped(dashboard);
+    let mut panels = dashboard["panels"].as_array().unwrap().iter();
+    panels.find(|panel| panel["type"] == kind && panel["title"] == title).unwrap().clone()
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -62,6 +75,11 @@ impl Screen {
     /// Returns the series or value of this name, if it has a number now.
     pub fn current(&self, title: &str, name: &str) -> Option<&Shown> {
         self.panel(title).iter().find(|it| it.name == name && it.number.is_some())
+    }
+
+    /// Returns the rows of a table, each as the legend of its query.
+    pub fn rows(&self, title: &str) -> Vec<String> {
+        self.panel(title).iter().map(|row| row.name.clone()).collect()
     }
 
     /// Describes everything that is red.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::grafana::Colour::{Green, Grey, Purple, Red, Yellow};
+use super::grafana::Colour::{Green, Red, Yellow};
 use super::scene::{
     Health, LATENCY_ALERTS, QUOTA_BYTES, Scene, inject, kill, require, start_cluster,
 };
@@ -41,13 +41,15 @@ fn a_partition(kind: Kind) {
     let mut scene = Scene::attach(cluster);
     let leader = cluster.leader();
     let [a, b, c, d] = scene.nodes_except(leader)[..] else { unreachable!() };
-    let term = scene.show("overview").tile("Term").number;
+    let minority = [leader, a].map(|node| scene.series(node));
+    // Only a supervisor knows why a node has no leader.
+    let state = if kind == Kind::Standalone { "no leader" } else { "cut off" };
     inject(cluster, &format!("partition {leader},{a}/{b},{c},{d}"));
     scene.expect_health(Health::Degraded, |look| {
         require!(look.names_the_leader() && look.status["leader"] != leader);
-        require!(look.overview.tile("Term").number > term);
-        require!(look.shows("Nodes up", "5", Green));
-        require!(kind == Kind::Standalone || look.shows("Active faults", "1", Purple));
+        require!(look.counts_healthy("3 of 5"));
+        require!(minority.iter().all(|series| look.calls(series, state)));
+        require!(kind == Kind::Standalone || look.diagnoses("fault: partition "));
         require!(look.fires(&["MemberWithoutLeader"]) && !look.fires(&["MemberDown"]));
         Ok(())
     });
@@ -62,12 +64,11 @@ fn a_dead_leader_and_a_lost_quorum(kind: Kind) {
     kill(cluster, leader);
     scene.expect_health(Health::Degraded, |look| {
         require!(look.names_the_leader() && look.status["leader"] != leader);
-        require!(look.shows("Nodes up", "2", Yellow));
+        require!(look.counts_healthy("2 of 3"));
         require!(look.fires(&["MemberDown", "QuorumAtRisk"]));
         let role = look.overview.current("Leader and roles", &dead);
         require!(role.is_some_and(|it| it.text == "no answer"));
-        let state = look.overview.current("Node states", &dead);
-        require!(state.is_some_and(|it| it.colour != Green));
+        require!(look.calls(&dead, if kind == Kind::Standalone { "no answer" } else { "down" }));
         require!(look.overview.current("Memory", &dead).is_none());
         Ok(())
     });
@@ -78,7 +79,7 @@ fn a_dead_leader_and_a_lost_quorum(kind: Kind) {
     kill(cluster, follower);
     scene.expect_health(Health::NotReady, |look| {
         require!(look.shows("Leader", "no leader", Red));
-        require!(look.shows("Nodes up", "1", Yellow));
+        require!(look.counts_healthy("0 of 3"));
         require!(look.overview.tile("p99 commit").colour != Green);
         require!(look.fires(&["QuorumLost", "NoLeader"]));
         if kind == Kind::Etcd {
@@ -124,7 +125,11 @@ fn disks_that_hang(kind: Kind) {
     let mut scene = Scene::attach(cluster);
     let followers = scene.nodes_except(cluster.leader());
     inject(cluster, &format!("disk slow {} 8s", followers[0]));
-    scene.expect_health(Health::Degraded, |_| Ok(()));
+    let hanging = scene.series(followers[0]);
+    scene.expect_health(Health::Degraded, |look| {
+        require!(look.counts_healthy("2 of 3") && !look.calls(&hanging, "healthy"));
+        Ok(())
+    });
     inject(cluster, &format!("disk slow {} 8s", followers[1]));
     scene.expect_health(Health::NotReady, |look| {
         require!(look.overview.tile("p99 commit").colour != Green);
@@ -141,8 +146,9 @@ fn a_full_disk(kind: Kind) {
     let mut scene = Scene::attach(cluster);
     let followers = scene.nodes_except(cluster.leader());
     inject(cluster, &format!("disk full {}", followers[0]));
+    let full = scene.series(followers[0]);
     scene.expect_health(Health::Degraded, |look| {
-        require!(look.fires(&["DiskFull"]));
+        require!(look.fires(&["DiskFull"]) && look.calls(&full, "disk full"));
         Ok(())
     });
     wait_until("the storage's tile is not red", || {
@@ -162,7 +168,7 @@ fn a_full_quota(kind: Kind) {
         cluster.run("alarm list").out.contains("nospace")
     });
     scene.expect_health(Health::NotReady, |look| {
-        require!(look.names_the_leader() && look.shows("Nodes up", "3", Green));
+        require!(look.names_the_leader() && look.counts_healthy("3 of 3"));
         require!(look.colour_of_errors("refused") == Some(Yellow));
         require!(look.fires(&[alert::QuotaExhausted, "QuotaNearlyUsed", "NotReady"]));
         // etcd's metrics do not tell this refusal from that of a busy member.
@@ -204,16 +210,13 @@ fn a_dead_supervisor(kind: Kind) {
     let mut scene = Scene::attach(cluster);
     let status = scene.kill_supervisor();
     scene.expect_health(Health::Ready, |look| {
-        require!(look.shows("Active faults", "no supervisor", Grey));
-        require!(look.shows("Nodes up", "3", Green));
+        require!(look.counts_healthy("3 of 3"));
         require!(look.fires_only(&["SupervisorDown"]));
         Ok(())
     });
     kill_process(&status["nodes"][0]["pid"]);
     scene.expect_health(Health::Degraded, |look| {
-        require!(look.shows("Nodes up", "2", Yellow));
-        let state = look.overview.current("Node states", "node 1");
-        require!(state.is_some_and(|it| it.text == "unresponsive"));
+        require!(look.counts_healthy("2 of 3") && look.calls("node 1", "no answer"));
         require!(look.fires(&["SupervisorDown", "MemberDown"]));
         Ok(())
     });

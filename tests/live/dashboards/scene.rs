@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::grafana::{Colour, DASHBOARDS, DEFAULT_RANGE, Grafana, Screen};
+use super::grafana::{Colour, DASHBOARDS, DEFAULT_RANGE, Grafana, Screen, panel_of};
 use crate::support::background::kill_process;
 use crate::support::prometheus::{Prometheus, host_label};
 use crate::support::steady_clients::{Clients, Experience};
@@ -79,6 +79,21 @@ impl Look {
         self.overview.tile("Leader").text == format!("node {}", self.status["leader"])
     }
 
+    /// `count` has the form `3 of 5`.
+    pub fn counts_healthy(&self, count: &str) -> bool {
+        self.overview.tile("Healthy nodes").name == count
+    }
+
+    /// True if the tile and the timeline both have this word for the series of a node.
+    pub fn calls(&self, series: &str, state: &str) -> bool {
+        let says = |title| self.overview.current(title, series).is_some_and(|it| it.text == state);
+        says("Nodes") && says("Node states")
+    }
+
+    pub fn diagnoses(&self, row: &str) -> bool {
+        self.overview.rows("Diagnosis").iter().any(|shown| shown.starts_with(row))
+    }
+
     pub fn colour_of_errors(&self, name: &str) -> Option<Colour> {
         Some(self.overview.current("Errors", name)?.colour)
     }
@@ -98,6 +113,24 @@ impl Look {
         } else {
             require!(self.clients.successes > 0);
             require!(OUTAGE_ALERTS.iter().all(|name| !self.alerts.contains(*name)));
+        }
+        let alerts = self.overview.rows("Alerts");
+        require!(self.alerts.iter().all(|name| alerts.contains(&format!("{name} firing"))));
+        Ok(())
+    }
+
+    /// Checks that the overview repeats the status of a supervisor.
+    fn agree_on_diagnosis(&self) -> Result<(), String> {
+        let list = |name: &str| self.status[name].as_array().unwrap().iter();
+        let rows = self.overview.rows("Diagnosis").join("\n");
+        // The dashboard cannot know which cluster the reader's shell has selected.
+        let rows = rows.replace(" --name default", "");
+        let parts = list("diagnosis").take(1).chain(list("remedy"));
+        require!(parts.map(|part| part.as_str().unwrap()).all(|part| rows.contains(part)));
+        let of_problems = list("problems").flat_map(|problem| problem["nodes"].as_array().unwrap());
+        let affected = Vec::from_iter(of_problems.chain(list("convicted")));
+        for node in list("nodes").map(|state| &state["node"]) {
+            require!(self.calls(&format!("node {node}"), "healthy") != affected.contains(&node));
         }
         Ok(())
     }
@@ -130,6 +163,7 @@ pub struct Scene {
     /// Asks for the status.
     operator: Caller,
     kind: Kind,
+    has_supervisor: bool,
     endpoints: Vec<String>,
 }
 
@@ -148,6 +182,7 @@ impl Scene {
             clients: Some(Clients::start(cluster.kind, &endpoints)),
             operator: Caller::clone(cluster),
             kind: cluster.kind,
+            has_supervisor: cluster.kind.is_supervised(),
             endpoints,
         };
         scene.expect_all_well();
@@ -168,6 +203,7 @@ impl Scene {
     pub fn kill_supervisor(&mut self) -> Value {
         let status = self.operator.status();
         kill_process(&status["supervisor_pid"]);
+        self.has_supervisor = false;
         // Without endpoints, the next look would start a new supervisor.
         self.operator = self.operator.with_variable("KVRAFT_ENDPOINTS", self.endpoints.join(","));
         status
@@ -180,6 +216,7 @@ impl Scene {
     /// Starts what was killed, ends all faults, and waits until no dashboard shows a trace of them.
     pub fn repair(&mut self, cluster: &mut TestCluster) {
         self.operator = Caller::clone(cluster);
+        self.has_supervisor = self.kind.is_supervised();
         cluster.start_missing_nodes();
         cluster.eventually_ok(&format!("chaos heal {}", cluster.ssh_option()));
         self.expect_all_well();
@@ -205,6 +242,11 @@ impl Scene {
     ) -> Look {
         self.hold(|scene, look| {
             look.agree_on(health)?;
+            if scene.has_supervisor {
+                look.agree_on_diagnosis()?;
+            } else {
+                require!(look.overview.rows("Diagnosis").is_empty());
+            }
             require!(scene.health_without_supervisor() == Some(health as i8));
             check(look)
         })
@@ -246,28 +288,23 @@ impl Scene {
 
     /// Returns the number that the first tile would get if the supervisor had died just now.
     fn health_without_supervisor(&self) -> Option<i8> {
-        let overview = include_str!("../../../dashboards/overview.json");
-        let overview: Value = serde_json::from_str(overview).unwrap();
-        let query = overview["panels"][1]["targets"][0]["expr"].as_str().unwrap();
+        let tile = panel_of("overview", "stat", "Health");
+        let query = tile["targets"][0]["expr"].as_str().unwrap();
         let query = query.replace("$cluster", "default").replace("kvraft_supervisor_", "absent_");
         self.prometheus.query(&query)[0]["value"][1].as_str()?.parse().ok()
     }
 
     /// Waits until every tile of the overview shows a good value, and the alerts have cleared.
     fn expect_all_well(&mut self) {
-        let nodes = self.endpoints.len().to_string();
+        let all = format!("{0} of {0}", self.endpoints.len());
         let kind = self.kind;
         self.expect_health(Health::Ready, |look| {
             require!(look.fires_only(&[]) && look.clients.failures == 0);
-            // In a Byzantine cluster, the next proposer changes with each block.
+            // A Byzantine cluster has no such tile, because its nodes propose in turn.
             require!(kind == Kind::Byzantine || look.names_the_leader());
-            require!(look.shows("Nodes up", &nodes, Colour::Green));
-            require!(look.overview.tile("Term").number > Some(0.0));
-            if kind == Kind::Standalone {
-                require!(look.shows("Active faults", "no supervisor", Colour::Grey));
-            } else {
-                require!(look.shows("Active faults", "0", Colour::Green));
-            }
+            require!(look.counts_healthy(&all));
+            require!(look.overview.panel("Nodes").iter().all(|node| node.colour == Colour::Green));
+            require!(!look.diagnoses("fault") && !look.diagnoses("next"));
             let requests = look.overview.tile("Requests").number.unwrap_or_default();
             require!((0.5..2.0).contains(&(requests / look.clients.per_second())));
             let p99 = look.overview.tile("p99 commit");

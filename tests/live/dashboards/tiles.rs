@@ -1,7 +1,10 @@
 //! Cases in which a tile could easily mislead: no requests, no answers, and other kinds of quorum.
 
-use super::grafana::Colour::{Grey, Red, Yellow};
-use super::grafana::DASHBOARDS;
+use kvraft_health::Trouble;
+use strum::VariantArray;
+
+use super::grafana::Colour::{Grey, Red};
+use super::grafana::{DASHBOARDS, panel_of};
 use super::scene::{Health, Scene, inject, kill, require, start_cluster};
 use crate::support::prometheus::Prometheus;
 use crate::support::{Kind, wait_until};
@@ -36,8 +39,8 @@ fn nodes_that_died_while_prometheus_was_down_show_no_values() {
     scene.prometheus = Prometheus::attach(cluster);
     scene.expect(|look| {
         require!(look.shows("Health", "unreachable", Red));
-        require!(look.shows("Nodes up", "0", Yellow));
-        for title in ["Leader", "Term", "Requests"] {
+        require!(look.counts_healthy("0 of 3"));
+        for title in ["Leader", "Requests"] {
             require!(look.shows(title, "no data", Grey));
         }
         require!(look.fires(&["MemberDown", "NoLeader", "QuorumLost"]));
@@ -47,15 +50,20 @@ fn nodes_that_died_while_prometheus_was_down_show_no_values() {
     assert!(!old_values.as_array().unwrap().is_empty(), "the test needs an old value");
 
     // Only these panels tell of a node that does not answer.
-    let of_scrapes = ["Health", "Nodes up", "Leader and roles", "Node states"];
-    // This one adds up the whole time range.
-    let of_the_past = "gRPC calls by method and code";
+    let of_scrapes =
+        ["Health", "Healthy nodes", "Nodes", "Alerts", "Leader and roles", "Node states"];
+    // These count events, and so compare with an earlier value.
+    let of_the_past = ["gRPC calls by method and code", "Elections"];
     for dashboard in DASHBOARDS {
         let screen = scene.show(dashboard);
         for panel in screen.0.iter().filter(|it| !of_scrapes.contains(&it.title.as_str())) {
             let mut values = panel.values.iter().filter(|it| it.text != "no supervisor");
             let has_number = values.any(|it| it.number.is_some());
-            assert!(!has_number || panel.title == of_the_past, "{}{screen}", panel.title);
+            assert!(
+                !has_number || of_the_past.contains(&panel.title.as_str()),
+                "{}{screen}",
+                panel.title
+            );
         }
     }
     scene.repair(cluster);
@@ -76,6 +84,32 @@ fn a_byzantine_cluster_needs_more_than_two_thirds() {
         Ok(())
     });
     scene.repair(cluster);
+}
+
+#[test]
+#[ignore = "needs Prometheus and Grafana's library"]
+fn a_convicted_liar_stays_in_view_after_its_fault() {
+    let cluster = &mut start_cluster(Kind::Byzantine, 4);
+    let mut scene = Scene::attach(cluster);
+    cluster.convict(3);
+    cluster.ok("chaos heal");
+    scene.expect_health(Health::Ready, |look| {
+        require!(look.calls("node 3", "has lied") && look.fires(&["LiarConvicted"]));
+        require!(look.diagnoses("now: node 3 has lied; "));
+        require!(look.diagnoses("next: check the evidence: kvctl help runbook liar"));
+        require!(look.overview.0.iter().all(|panel| !panel.title.starts_with("Leader")));
+        Ok(())
+    });
+}
+
+/// The query numbers the states, and shows any other as `unknown`.
+#[test]
+fn the_overview_knows_each_state_of_a_node() {
+    let tile = panel_of("overview", "stat", "Nodes");
+    for trouble in Trouble::VARIANTS {
+        let label = format!("\"{}\"", Trouble::label(Some(*trouble)));
+        assert!(tile["targets"][0]["expr"].as_str().unwrap().contains(&label), "{label}");
+    }
 }
 
 /// The leader names a follower by its ID, and Prometheus by its host.
