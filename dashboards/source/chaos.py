@@ -19,15 +19,15 @@ def aligned(panel: Json) -> Json:
     return panel
 
 
-def active(metric: str) -> str:
-    """A row for each link would give twelve to one partition, so links count by their kind."""
+def active(metric: str, by: str) -> str:
+    """Returns a row for each fault that was active at some time of the range."""
+    ever = f"max by ({by}) (max_over_time({select(metric)}[$__range] @ end()))"
+    return f"clamp_max({gauge(metric, by)}, 1) and {ever} > 0"
 
-    def rows(series: str) -> str:
-        return f'max by (kind, target) (label_replace({series}, "target", "", "target", ".*:.*"))'
 
-    ever = rows(f"max_over_time({select(metric)}[$__range] @ end())")
-    return f"clamp_max({rows(current(metric))}, 1) and {ever} > 0"
-
+# A row for each link would give twelve rows to one partition.
+OF_LINKS = active('kvraft_chaos_fault_active{target=~".*:.*"}', "kind")
+OF_OTHERS = active('kvraft_chaos_fault_active{target!~".*:.*"}', "kind, target")
 
 ACTIVE = tile(
     "Active faults",
@@ -72,8 +72,8 @@ TIMELINE = timeline(
     "When each fault in the selected range was active, by kind and by node or client. Good: bars "
     "only for the faults you intended.",
     Query("any fault", f"clamp_max({FAULTS}, 1) or -group(up{{{CLUSTER}}})"),
-    Query("{{kind}} {{target}}", active("kvraft_chaos_fault_active")),
-    Query("hidden", active('kvraft_chaos_faults{kind="hidden"}')),
+    Query("{{kind}} {{target}}", f"{OF_LINKS} or {OF_OTHERS}"),
+    Query("hidden", active('kvraft_chaos_faults{kind="hidden"}', "kind")),
     # Grafana replaces the opacity of any other form of colour, and draws `transparent` in black.
     words={1: ("active", "purple"), 0: ("none", "#00000000"), -1: ("no supervisor", "#616161")},
     perPage=10,

@@ -108,7 +108,10 @@ LINK = {
 }
 
 
-def dashboard(name: str, about: str, *parts: Line | Row, selects_nodes: bool = False) -> Json:
+def dashboard(
+    name: str, about: str, *parts: Line | Row, selects_nodes: bool = False, switches: bool = True
+) -> Json:
+    """The `switches` of the annotations give the controls a second line."""
     panels = grid(parts)
     held = [panel for row in panels for panel in row.get("panels", [])]
     for number, panel in enumerate(panels + held, 1):
@@ -129,7 +132,7 @@ def dashboard(name: str, about: str, *parts: Line | Row, selects_nodes: bool = F
         "refresh": "5s",
         "graphTooltip": 1,
         "links": [LINK],
-        "annotations": {"list": ANNOTATIONS},
+        "annotations": {"list": [entry | {"hide": not switches} for entry in ANNOTATIONS]},
         "templating": {"list": [*variables, NODE] if selects_nodes else variables},
         "panels": panels,
     }

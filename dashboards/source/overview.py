@@ -197,4 +197,5 @@ DASHBOARD = dashboard(
     Line([shared.NODE_STATES, shared.LEADER_AND_ROLES]),
     Line([shared.LAG, FSYNC]),
     Line([CPU, MEMORY]),
+    switches=False,
 )

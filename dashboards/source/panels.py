@@ -182,7 +182,9 @@ def chart(
     )
     if style == "bars":
         # With a step for each pixel, a bar would be invisible.
-        result["maxDataPoints"] = 150
+        result["maxDataPoints"] = 60
+        # A bar covers the step before its point, in which the events happened.
+        custom |= {"barAlignment": -1, "barWidthFactor": 1}
     if style == "bars" or unit == "none":
         defaults["decimals"] = 0
     return result

@@ -27,13 +27,12 @@ TERM = chart(
 
 ELECTIONS = chart(
     "Elections",
-    "Elections that the candidate won or lost, and leader changes that the supervisor saw. Good: "
-    "no bars. Consecutive lost elections indicate split votes.",
+    "Elections that the candidate won or lost. Good: no bars. Consecutive lost elections indicate "
+    "split votes.",
     Query("{{outcome}}", events("kvraft_elections_total", "outcome")).without("byzantine"),
-    Query("leader changed", events("kvraft_supervisor_leader_changes_total")).without("byzantine"),
     unit="none",
     style="bars",
-    colours={"won": "green", "lost": "yellow", "leader changed": "orange"},
+    colours={"won": "green", "lost": "yellow"},
 )
 
 TIMEOUT = chart(
@@ -75,7 +74,7 @@ INDEXES = table(
     steps=[sort_by("node")],
     styles={
         "node": coloured_text({rf"(.*\D)?{at}": shade for at, shade in enumerate(NODE_COLOURS, 1)})
-        | {"custom.minWidth": 200},
+        | {"custom.width": 200},
         "role": coloured_text({}) | {"mappings": mappings(shared.ROLE_WORDS), "custom.width": 120},
     },
 )
@@ -201,14 +200,14 @@ DASHBOARD = dashboard(
     "The consensus core: leadership, replication lag and the cost of consensus.",
     Row("Leadership"),
     Line([shared.LEADER_AND_ROLES, TERM, ELECTIONS], widths=[10, 7, 7]),
-    Line([TIMEOUT, LATENCIES]),
+    Line([TIMEOUT, LATENCIES], height=9),
     Row("Replication"),
     Line([INDEXES]),
-    Line([BACKLOG, shared.LAG]),
+    Line([BACKLOG, shared.LAG], height=10),
     Line([LAG, MESSAGES, BYTES]),
-    Line([TRAFFIC, DELIVERY]),
+    Line([TRAFFIC, DELIVERY], height=9),
     Row("Consensus performance"),
-    Line([PROPOSALS, COMMIT_AND_APPLY]),
+    Line([PROPOSALS, COMMIT_AND_APPLY], height=9),
     Line([TURNS, BATCHES]),
     Line([SNAPSHOTS, READS]),
     selects_nodes=True,

@@ -20,7 +20,8 @@ def name_the_command(link: re.Match[str]) -> str:
     path = (ROOT / "ops/runbooks" / target).resolve().relative_to(ROOT)
     if path.suffix != ".md":
         return text
-    return f"{text} (`kvctl help {'runbook' if 'runbooks' in path.parts else 'docs'} {path}`)"
+    name = path.stem if path.stem != "README" else path
+    return f"{text} (`kvctl help {'runbook' if 'runbooks' in path.parts else 'docs'} {name}`)"
 
 
 def page(path: str, number: int) -> Json:

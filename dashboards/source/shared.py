@@ -104,7 +104,7 @@ LAG = chart(
 def latency(title: str, about: str, histogram: str) -> Json:
     shares = {"p50": 0.5, "p90": 0.9, "p99": 0.99}
     queries = [Query(name, quantile(share, histogram)) for name, share in shares.items()]
-    colours = {"p50": "#D5DAFA", "p90": "#8490E6", "p99": "#4553CF"}
+    colours = {"p50": "#B3BBF0", "p90": "#8490E6", "p99": "#5562D6"}
     return chart(title, about, *queries, unit="s", style="log", colours=colours)
 
 

@@ -195,9 +195,9 @@ DASHBOARD = dashboard(
     Line([APPEND, DATABASE, DURABLE]),
     Line([SYNCS, BATCHES]),
     Row("Disk usage"),
-    Line([FILES, SEGMENTS]),
+    Line([FILES, SEGMENTS], height=9),
     Line([SNAPSHOTS, COMPACTION]),
     Row("State"),
-    Line([KEYS, STATE]),
+    Line([KEYS, STATE], height=9),
     selects_nodes=True,
 )

@@ -14,13 +14,9 @@ const { CONTENT, WINDOW, cutTexts, frameOf } = require("./panels.js");
  * @property {string[]} remedy
  */
 
-/**
- * The name makes kvctl print its advice as the supervisor does.
- * @param {string[]} words
- */
+/** @param {string[]} words */
 function kvctl(...words) {
-  const line = ["--name", "default", ...words, "-o", "json"];
-  return JSON.parse(execFileSync("kvctl", line, { encoding: "utf8" }));
+  return JSON.parse(execFileSync("kvctl", [...words, "-o", "json"], { encoding: "utf8" }));
 }
 
 /** @returns {Promise<string[]>} The names of the pending and firing alerts. */
@@ -85,7 +81,8 @@ async function problemsOfFirstScreen(page, dashboard) {
     if (!frame || !box || box.y + box.height > WINDOW.height) continue;
     const content = await frame.$(CONTENT);
     const text = await content?.evaluate((element) => /** @type {any} */ (element).innerText);
-    texts[panel.title] = (text ?? "").replace(/\s+/g, " ").trim();
+    // The dashboard names the cluster, because the reader's shell may have selected another.
+    texts[panel.title] = (text ?? "").replace(/\s+/g, " ").replaceAll(" --name default", "").trim();
     for (const cut of await frame.evaluate(cutTexts)) problems.push(`${panel.title} cuts "${cut}"`);
   }
   if (!("Requests by outcome" in texts)) problems.push("the first screen lacks the requests");

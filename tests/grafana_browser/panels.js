@@ -41,7 +41,7 @@ const MAY_BE_IDLE = [
 /** A laptop's window. */
 const WINDOW = { width: 1440, height: 900 };
 const GRID_ROW_PIXELS = 38;
-const HEADER_PIXELS = 200;
+const HEADER_PIXELS = 260;
 const POLL_MILLIS = 1000;
 
 function launchBrowser() {
