@@ -173,10 +173,13 @@ pub async fn connect_or_adopt(
     directory: &ClusterDirectory,
     options: &StartOptions,
 ) -> Result<(SupervisorClient, bool), LaunchError> {
-    // Another command may be starting the supervisor at this moment.
+    // Another command may be starting the supervisor at this moment. But the supervisor of a
+    // cluster that was taken down is exiting, and a new one would start the nodes again.
     let may = || {
-        let has_nodes = is_meant_to_run(directory)? && has_nodes(directory)?;
-        Ok(has_nodes || has_faults(directory)? || find_supervisor(directory)?.is_some())
+        Ok(is_meant_to_run(directory)?
+            && (has_nodes(directory)?
+                || has_faults(directory)?
+                || find_supervisor(directory)?.is_some()))
     };
     connect_or_start(directory, options, may).await
 }
