@@ -97,7 +97,7 @@ NODE = variable("node", f"kvraft_term{{{CLUSTER}}}") | {
 # A button for each dashboard would wrap, and push the panels down.
 LINK = {
     "type": "dashboards",
-    "title": "More dashboards",
+    "title": "Dashboards",
     "tags": ["kvraft"],
     "asDropdown": True,
     "includeVars": True,

@@ -87,10 +87,14 @@ NODES = tile(
     "Nodes",
     "The problem of each node, as `kvctl cluster status` names it. Without a supervisor, the "
     "nodes' own reports decide. Good: healthy.",
-    Query(NODE, health.OF_NODES),
+    Query("{{node}}", f'label_replace({health.OF_NODES}, "node", "node $1", "node", "(.*)")'),
     words=health.NODE_WORDS,
     filled=True,
+    reduceOptions={"calcs": [], "values": True},
 )
+# Prometheus returns the nodes in any order, and Grafana can sort only the rows of a table.
+NODES["targets"][0]["format"] = "table"
+NODES["transformations"] = [sort_by("node")]
 
 
 def diagnosis_line(place: int, topic: str, metric: str, label: str) -> str:
@@ -126,6 +130,7 @@ ALERT_KEYS = ["alertname", "alertstate", "severity", "runbook"]
 GROUPS = dict.fromkeys(ALERT_KEYS, {"operation": "groupby", "aggregations": []})
 GROUPS["node"] = {"operation": "aggregate", "aggregations": ["uniqueValues"]}
 NODE_LIST = {"targetField": "node (uniqueValues)", "destinationType": "string", "joinWith": ","}
+NODE_PREFIX = {"type": "regex", "options": {"pattern": "(.+)", "result": {"text": "node $1"}}}
 RUNBOOK_PANELS = {alert: {"text": str(panel)} for alert, panel in runbooks.PANEL_OF_ALERT.items()}
 RUNBOOK_URL = f"/d/{runbooks.UID}?viewPanel=${{__data.fields.runbook.text}}"
 ALERTS = table(
@@ -152,15 +157,16 @@ ALERTS = table(
     ],
     styles={
         "alert": {"links": [{"title": "Open the runbook", "url": RUNBOOK_URL}]},
-        "nodes": WRAPPED | {"custom.width": 110, "noValue": " "},
+        "nodes": WRAPPED | {"custom.width": 130, "noValue": " ", "mappings": [NODE_PREFIX]},
         "state": coloured_text({"firing": "red", ".*": "yellow"}) | {"custom.width": 75},
-        "severity": {"custom.width": 80},
+        "severity": {"custom.width": 65},
         "runbook": {
             "mappings": [{"type": "value", "options": RUNBOOK_PANELS}],
             "custom.hidden": True,
         },
     },
     empty="No alert is pending or firing.",
+    header=False,
 )
 
 FSYNC = chart(

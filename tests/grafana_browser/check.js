@@ -40,9 +40,9 @@ async function main() {
     // The address that kvctl prints must itself show the overview.
     const overview = await load("overview");
     await page.setViewport(WINDOW);
-    await page.goto(`${grafana}/?from=${start}&to=now`);
+    await page.goto(grafana);
     await report(page, "first-screen", () =>
-      settle(() => problemsOfFirstScreen(page, overview), TIMEOUT_MILLIS),
+      settle(() => problemsOfFirstScreen(page, overview, fault), TIMEOUT_MILLIS),
     );
     await report(page, "runbook", () => problemsOfRunbookLink(page));
     for (const name of names) {

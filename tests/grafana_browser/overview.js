@@ -1,7 +1,7 @@
 // Compares the overview's first screen with `kvctl cluster status` and with Prometheus' alerts.
 
 const { execFileSync } = require("node:child_process");
-const { CONTENT, WINDOW, cutTexts, frameOf } = require("./panels.js");
+const { CONTENT, WINDOW, cutTexts, frameOf, problemsOfMark } = require("./panels.js");
 
 /**
  * @typedef {import("puppeteer-core").Page} Page
@@ -70,8 +70,9 @@ function differences(texts, status, alerts) {
 /**
  * @param {Page} page
  * @param {import("./panels.js").Dashboard} dashboard
+ * @param {string} fault
  */
-async function problemsOfFirstScreen(page, dashboard) {
+async function problemsOfFirstScreen(page, dashboard, fault) {
   /** @type {Record<string, string>} */
   const texts = {};
   const problems = [];
@@ -86,7 +87,8 @@ async function problemsOfFirstScreen(page, dashboard) {
     for (const cut of await frame.evaluate(cutTexts)) problems.push(`${panel.title} cuts "${cut}"`);
   }
   if (!("Requests by outcome" in texts)) problems.push("the first screen lacks the requests");
-  return [...problems, ...differences(texts, kvctl("cluster", "status"), await activeAlerts())];
+  problems.push(...differences(texts, kvctl("cluster", "status"), await activeAlerts()));
+  return [...problems, ...(await problemsOfMark(page, fault))];
 }
 
 /**

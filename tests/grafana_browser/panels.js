@@ -148,11 +148,12 @@ async function problemOf(page, panel) {
 }
 
 /**
- * True if the pointer finds the mark of a fault of this kind. Another mark may cover it.
+ * The pointer must find the mark of a fault of this kind. Another mark may cover it.
  * @param {Page} page
- * @param {string} kind
+ * @param {string} kind Empty if there is no fault.
  */
-async function showsFault(page, kind) {
+async function problemsOfMark(page, kind) {
+  if (kind === "") return [];
   const firstChart = await page.$(`${CONTENT}:has(${ANNOTATION})`);
   for (const mark of (await firstChart?.$$(ANNOTATION))?.reverse() ?? []) {
     // A refresh replaces the marks.
@@ -162,9 +163,9 @@ async function showsFault(page, kind) {
     const tooltip = await page.waitForSelector(TOOLTIP, { timeout: POLL_MILLIS }).catch(() => null);
     const text = await tooltip?.evaluate((element) => element.textContent);
     await page.mouse.move(0, 0);
-    if (text?.includes(kind)) return true;
+    if (text?.includes(kind)) return [];
   }
-  return false;
+  return [`no annotation marks the fault ${kind}`];
 }
 
 /**
@@ -178,8 +179,7 @@ async function problemsOfPanels(page, dashboard, fault) {
     const problem = await problemOf(page, panel);
     if (problem) problems.push(`${panel.title} (${panel.type}) ${problem}`);
   }
-  if (!(await showsFault(page, fault))) problems.push(`no annotation marks the fault ${fault}`);
-  return problems;
+  return [...problems, ...(await problemsOfMark(page, fault))];
 }
 
 /**
@@ -212,6 +212,7 @@ module.exports = {
   cutTexts,
   frameOf,
   launchBrowser,
+  problemsOfMark,
   problemsOfPanels,
   settle,
   wholeWindow,

@@ -79,8 +79,6 @@ start() {
     start_millis=$(date +%s000)
     wait_until grafana_answers
     wait_until has_history
-    # Some panels have data only after a snapshot.
-    [ "$cluster" = etcd ] || kvctl snapshot now
 }
 
 stop() {
@@ -96,7 +94,8 @@ finish() {
     stop
 }
 
-# look INCIDENT FAULT DASHBOARD...: a fault of the kind FAULT must have a mark.
+# look INCIDENT FAULT DASHBOARD...: checks the first screen, and the whole of each DASHBOARD. A fault
+# of the kind FAULT must have a mark.
 look() {
     say "$cluster, $1"
     node "$checker/check.js" "http://$address" "$start_millis" "$results/$cluster-$1" "${@:2}" ||
@@ -117,25 +116,27 @@ is_store_full() {
 
 show_raft() {
     start raft -n 5 --tls --set storage.quota=4MiB
+    # Some panels have data only after a snapshot or an election.
+    kvctl snapshot now
     kvctl leader transfer 1
     kvctl chaos partition '1,2|3,4,5'
     wait_until has_status '.health == "degraded"'
     look partition partition "${dashboards[@]}"
     heal
     kvctl chaos kill 3,4,5 --yes
-    look lost-quorum kill overview
+    look lost-quorum kill
     heal
     kvctl chaos disk slow 3 300ms
     wait_until has_status '.health == "degraded"'
-    look slow-disk disk-slow overview
+    look slow-disk disk-slow
     heal
     wait_until is_store_full
-    look full-store disk-slow overview
+    look full-store ''
     finish
 }
 
 show_byzantine() {
-    start byzantine -n 4 --consensus bft
+    start byzantine -n 4 --consensus bft --set storage.snapshot_log_bytes=65536
     kvctl chaos liar 3 --equivocate --forget-votes --yes
     wait_until has_status '.convicted == [3]'
     look liar liar "${dashboards[@]}"

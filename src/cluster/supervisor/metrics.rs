@@ -254,7 +254,7 @@ impl Metrics {
     fn describe_fault(&self, id: FaultId, fault: &impl Display) {
         report! { self.registry;
             Gauge "kvraft_chaos_fault_info" {fault: fault, id: id} = true,
-                "1 for each active fault; the label holds the arguments of `kvctl chaos`.";
+                "1 for each active fault; the label describes it as `kvctl chaos` does.";
         }
     }
 
