@@ -8,6 +8,7 @@ on:
       - dashboards/*.json
       - ops/make/test/grafana.sh
       - src/cluster/monitoring/**
+      - src/cluster/supervisor/metrics.rs
       - tests/grafana_browser/**
   schedule:
     - cron: "47 3 * * 1"

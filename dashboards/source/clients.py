@@ -4,12 +4,17 @@ import shared
 from layout import Line, Row, dashboard
 from panels import chart, coloured_text, sort_by, table
 from promql import Query, current, gauge, in_range, per_second, quantile, rare, rate, total
-from shared import BROWN, NODE, PALE_TEAL, SILVER, TEAL
+from shared import BROWN, NODE, PALE_TEAL, SILVER, TEAL, warnings
 
 DURATIONS = "kvraft_client_request_duration_seconds"
 KINDS = {"write": BROWN, "read": TEAL, "stale_read": PALE_TEAL, "lease": "#A8A13D"}
 KINDS["invalid"] = "light-red"
 CODES = {"OK": "green", "Canceled": SILVER, "Internal": "red", "DataLoss": "dark-red"}
+CODES |= warnings(
+    *("Unavailable", "DeadlineExceeded", "Unknown", "ResourceExhausted"),
+    *("InvalidArgument", "NotFound", "FailedPrecondition", "OutOfRange"),
+)
+SOCKETS = ["client", "control", "peer"]
 
 BY_KIND = chart(
     "Requests by kind",
@@ -117,12 +122,8 @@ REJECTED = chart(
     Query("{{socket}} refused", rare("kvraft_connections_refused_total", "socket")),
     Query("{{socket}} malformed", rare("kvraft_connections_malformed_total", "socket")),
     unit="ops",
-    colour="yellow",
-    colours={
-        "client malformed": "red",
-        "control malformed": "#FFA6B0",
-        "peer malformed": "#7A1220",
-    },
+    colours=warnings(*(f"{socket} refused" for socket in SOCKETS))
+    | {"client malformed": "red", "control malformed": "#FFA6B0", "peer malformed": "#7A1220"},
 )
 
 WATCH_COLOURS = {"watches": TEAL, "streams": PALE_TEAL, "behind": BROWN}

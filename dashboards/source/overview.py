@@ -165,7 +165,7 @@ ALERTS = table(
             "custom.hidden": True,
         },
     },
-    empty="No alert is pending or firing.",
+    empty="Prometheus has no pending or firing alert.",
     header=False,
 )
 

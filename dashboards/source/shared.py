@@ -12,6 +12,13 @@ PALE_TEAL = "#9CCBCD"
 BROWN = "#C77D3B"
 SILVER = "#9E9E9E"
 
+
+def warnings(*names: str) -> dict[str, str]:
+    """Gives each kind of refusal its own warm colour. Grafana's shades of yellow look alike."""
+    colours = ["yellow", "#A88400", "#FFF8C4", "orange", "#9A9470", "#6E5A2B", BROWN, "#CFC98A"]
+    return dict(zip(names, colours[: len(names)], strict=True))
+
+
 REQUESTS = "kvraft_client_requests_total"
 REFUSED = REQUESTS + '{outcome!~"ok|unknown"}'
 UNKNOWN = REQUESTS + '{outcome="unknown"}'
@@ -79,17 +86,11 @@ ERRORS_BY_REASON = chart(
     unit="ops",
     style="stack",
     colour="yellow",
-    colours={
-        "unknown": "red",
-        "no_leader": "yellow",
-        "timed_out": "#A88400",
-        "busy": "#FFF8C4",
-        "no_space": "orange",
-        "invalid": SILVER,
-        "stopping": "#6E5A2B",
-        "disagreement": BROWN,
-        "repairing": "#CFC98A",
-    },
+    colours={"unknown": "red"}
+    | warnings(
+        *("no_leader", "timed_out", "busy", "no_space"),
+        *("invalid", "stopping", "disagreement", "repairing"),
+    ),
 )
 
 LAG = chart(

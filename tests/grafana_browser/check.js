@@ -4,7 +4,9 @@
 // Usage: node check.js URL START_MILLIS SCREENSHOT_PREFIX FAULT_KIND DASHBOARD_NAME...
 
 const { problemsOfFirstScreen, problemsOfRunbookLink } = require("./overview.js");
-const { WINDOW, launchBrowser, problemsOfPanels, settle, wholeWindow } = require("./panels.js");
+const panels = require("./panels.js");
+
+const { WINDOW, launchBrowser, problemsOfMark, problemsOfPanels, settle, wholeWindow } = panels;
 
 const TIMEOUT_MILLIS = 90_000;
 
@@ -42,9 +44,12 @@ async function main() {
     await page.setViewport(WINDOW);
     await page.goto(grafana);
     await report(page, "first-screen", () =>
-      settle(() => problemsOfFirstScreen(page, overview, fault), TIMEOUT_MILLIS),
+      settle(() => problemsOfFirstScreen(page, overview), TIMEOUT_MILLIS),
     );
     await report(page, "runbook", () => problemsOfRunbookLink(page));
+    // In the default range, the mark of an earlier fault may cover this one.
+    await page.goto(`${grafana}/?from=${start}&to=now`);
+    await report(page, "mark", () => settle(() => problemsOfMark(page, fault), TIMEOUT_MILLIS));
     for (const name of names) {
       const dashboard = await load(name);
       await page.setViewport(wholeWindow(dashboard));

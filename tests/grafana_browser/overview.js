@@ -1,7 +1,7 @@
 // Compares the overview's first screen with `kvctl cluster status` and with Prometheus' alerts.
 
 const { execFileSync } = require("node:child_process");
-const { CONTENT, WINDOW, cutTexts, frameOf, problemsOfMark } = require("./panels.js");
+const { CONTENT, WINDOW, cutTexts, frameOf } = require("./panels.js");
 
 /**
  * @typedef {import("puppeteer-core").Page} Page
@@ -70,9 +70,8 @@ function differences(texts, status, alerts) {
 /**
  * @param {Page} page
  * @param {import("./panels.js").Dashboard} dashboard
- * @param {string} fault
  */
-async function problemsOfFirstScreen(page, dashboard, fault) {
+async function problemsOfFirstScreen(page, dashboard) {
   /** @type {Record<string, string>} */
   const texts = {};
   const problems = [];
@@ -87,8 +86,7 @@ async function problemsOfFirstScreen(page, dashboard, fault) {
     for (const cut of await frame.evaluate(cutTexts)) problems.push(`${panel.title} cuts "${cut}"`);
   }
   if (!("Requests by outcome" in texts)) problems.push("the first screen lacks the requests");
-  problems.push(...differences(texts, kvctl("cluster", "status"), await activeAlerts()));
-  return [...problems, ...(await problemsOfMark(page, fault))];
+  return [...problems, ...differences(texts, kvctl("cluster", "status"), await activeAlerts())];
 }
 
 /**

@@ -107,6 +107,7 @@ has_status() { kvctl cluster status -o json | jq -e "$1" >/dev/null; }
 heal() {
     kvctl chaos heal
     kvctl cluster wait
+    start_millis=$(date +%s000)
 }
 
 is_store_full() {
