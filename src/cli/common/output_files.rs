@@ -134,10 +134,10 @@ impl OutputFiles {
         Ok(OutputFiles { history, report, _lock })
     }
 
-    /// Creates both files, and returns the writer of the history. Its buffer is small, so that
-    /// the file follows the run closely.
+    /// Checks the report's path, and returns the writer of the history. Its buffer is small, so
+    /// that the file follows the run closely.
     pub fn create_files(&self) -> Result<Box<dyn Write>, Failure> {
-        create(&self.report, FileKind::Report)?;
+        check_writable(&self.report, FileKind::Report)?;
         Ok(Box::new(BufWriter::new(create(&self.history, FileKind::History)?)))
     }
 }
@@ -171,7 +171,22 @@ pub fn create_run_directory(all: &Path, seed: u64) -> Result<PathBuf, Failure> {
     }
 }
 
-/// Creates a file before the run, so that an unwritable path is detected early.
+/// Fails before the run if the file could not be written at its end. An earlier file stays until
+/// then, because the run may end without a result.
+pub fn check_writable(path: &Path, kind: FileKind) -> Result<(), Failure> {
+    kind.check(path)?;
+    let checked = match File::create_new(path) {
+        Ok(_) => fs::remove_file(path),
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
+            // A symbolic link may lead to a file that does not exist yet.
+            File::options().append(true).create(true).mode(0o600).open(path).map(drop)
+        }
+        Err(error) => Err(error),
+    };
+    checked.map_err(|error| cannot_write(path, &error))
+}
+
+/// Creates a file, or empties it. A run that fails thus leaves no earlier JUnit report for CI.
 pub fn create(path: &Path, kind: FileKind) -> Result<File, Failure> {
     kind.check(path)?;
     create_private(path).map_err(|error| cannot_write(path, &error))

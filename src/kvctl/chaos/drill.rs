@@ -192,7 +192,7 @@ async fn conduct(
         // The text is constant, so that it does not reveal when the failure begins.
         running: Some(Box::new(|_| "the drill is running".to_owned())),
         ending: Some("the drill is over; reading every key through every node"),
-        cancelled: Some(|_| "the drill was interrupted"),
+        cancelled: Some("the drill was interrupted"),
         has_faults: true,
         ..Wording::default()
     };

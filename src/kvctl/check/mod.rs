@@ -187,7 +187,7 @@ async fn run(global: &Global, command: Check) -> CommandResult {
         render::write_junit(&render::junit("kvctl check", &checked), path)?;
     }
     render::print_verdict(global, &checked)?;
-    Ok(exit_code(&[checked.verdict()]))
+    Ok(exit_code(checked.verdict()))
 }
 
 impl CheckResult<'_> {

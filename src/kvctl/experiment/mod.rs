@@ -40,12 +40,11 @@ pub async fn on_new_cluster<T>(
     cluster.tear_down(outcome).await
 }
 
-/// Returns the exit code of the worst verdict.
-pub fn exit_code(verdicts: &[TrialVerdict]) -> u8 {
-    match verdicts {
-        _ if verdicts.contains(&TrialVerdict::Violation) => Exit::Violated as u8,
-        _ if verdicts.contains(&TrialVerdict::Unknown) => Exit::Undecided as u8,
-        _ => 0,
+pub fn exit_code(verdict: TrialVerdict) -> u8 {
+    match verdict {
+        TrialVerdict::Valid => 0,
+        TrialVerdict::Unknown => Exit::Undecided as u8,
+        TrialVerdict::Violation => Exit::Violated as u8,
     }
 }
 

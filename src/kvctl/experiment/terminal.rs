@@ -9,12 +9,12 @@ use kvraft_cli::common::interrupt::Interrupt;
 use kvraft_cli::common::output_files::{self, FileKind, OutputFiles};
 use kvraft_cli::failure::{Exit, Failure};
 use kvraft_cli::output::{self, Format, Progress};
-use kvraft_trial::TrialRecording;
 use kvraft_trial::experiment::judgement::Judgement;
 use kvraft_trial::experiment::{
     Event, Experiment, ExperimentError, Faults, Frontend, Load, Observed,
 };
 use kvraft_trial::known_bugs::AcceptedBugs;
+use kvraft_trial::{TrialRecording, report};
 
 /// Text of the spinner, for a summary of the faults so far.
 type RunningText<'a> = Box<dyn Fn(Option<String>) -> String + 'a>;
@@ -27,8 +27,8 @@ pub struct Wording<'a> {
     pub ending: Option<&'static str>,
     /// True to print the steps of a scenario as they happen.
     pub prints_steps: bool,
-    /// Message after an interrupt that prevents a verdict, by whether the faults are healed.
-    pub cancelled: Option<fn(bool) -> &'static str>,
+    /// Message after an interrupt that prevents a verdict.
+    pub cancelled: Option<&'static str>,
     /// False if the command never injects faults.
     pub has_faults: bool,
 }
@@ -81,24 +81,36 @@ impl<'a> Terminal<'a> {
         timeout: Duration,
         interrupt: &mut Interrupt,
     ) -> Result<Judgement, Failure> {
+        let judgement = self.check(record, timeout, interrupt).await?;
+        self.write_report(&judgement)?;
+        Ok(judgement)
+    }
+
+    /// Checks the history, for a caller that adds to the verdict before the report.
+    pub async fn check(
+        &self,
+        record: TrialRecording,
+        timeout: Duration,
+        interrupt: &mut Interrupt,
+    ) -> Result<Judgement, Failure> {
         let accepted = self.accepted.clone();
         let judged =
             Judgement::of(record, accepted, timeout, self, async || interrupt.signalled().await);
-        let judgement = self.end_stage(judged.await)?;
-        if let Some(files) = self.files {
-            let report = judgement.report(&files.history.display().to_string());
-            output_files::write(&files.report, FileKind::Report, &report)?;
-        }
-        Ok(judgement)
+        self.end_stage(judged.await)
+    }
+
+    pub fn write_report(&self, judgement: &Judgement) -> Result<(), Failure> {
+        let Some(files) = self.files else { return Ok(()) };
+        let page = report::page(judgement, &files.history.display().to_string());
+        output_files::write(&files.report, FileKind::Report, &page)
     }
 
     /// Removes the progress line, and explains an error.
     pub fn end_stage<T>(&self, outcome: Result<T, ExperimentError>) -> Result<T, Failure> {
         self.progress.take();
         outcome.map_err(|error| match error {
-            ExperimentError::Cancelled { is_healed } => {
-                let text = self.wording.cancelled.map_or("interrupted", |text| text(is_healed));
-                Failure::new(Exit::Interrupted, text)
+            ExperimentError::Cancelled => {
+                Failure::new(Exit::Interrupted, self.wording.cancelled.unwrap_or("interrupted"))
             }
             ExperimentError::Unchecked => self.unchecked(),
             ExperimentError::Overrun { .. } => self.overrun(&error),

@@ -129,7 +129,7 @@ async fn run(global: &Global, command: Upgrade) -> CommandResult {
         Some(failure) => Err(failure),
         None if was_interrupted => Err(Failure::new(Exit::Interrupted, "interrupted")
             .next("run the command again to continue")),
-        None => Ok(load.map_or(0, |load| exit_code(&[load.impact.verdict]))),
+        None => Ok(load.map_or(0, |load| exit_code(load.impact.verdict))),
     }
 }
 

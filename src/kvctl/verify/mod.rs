@@ -454,7 +454,7 @@ async fn verify(
         output::warn(format!("cannot add the verdict to the cluster's history: {error}"));
     }
     command.show(global, &judgement, &files, observed.end).await?;
-    Ok(exit_code(&[judgement.result.verdict]))
+    Ok(exit_code(judgement.result.verdict))
 }
 
 async fn start_users(

@@ -72,7 +72,7 @@ pub async fn run(
     record.checks.push(TrialCheck::new("clean-up", cleaned));
     let judgement = terminal.judge(record, command.check_timeout, &mut interrupt).await?;
     command.show(global, &judgement, &files, observed.end).await?;
-    Ok(exit_code(&[judgement.result.verdict]))
+    Ok(exit_code(judgement.result.verdict))
 }
 
 /// Leaves out the workloads that can damage a member. Fails if the user has named one of them.

@@ -56,13 +56,16 @@ pub fn evaluate(scenario: &Scenario, timeline: &Timeline) -> Vec<Finding> {
     scenario.expected().map(one).collect()
 }
 
-/// Returns true if the run ended before a step's fault had lasted as long as the step asks.
+/// Returns true if the run ended before the period would have.
 fn is_cut_short(
     scenario: &Scenario,
     scope: ExpectationScope,
     span: &Range<Duration>,
     seen: &Timeline,
 ) -> bool {
+    if span.end == seen.lasted && seen.lasted < scenario.lasts {
+        return true;
+    }
     let ExpectationScope::Step(step) = scope else { return false };
     scenario.steps[step].lasts.is_some_and(|lasts| span.start + lasts > seen.lasted)
 }
@@ -82,7 +85,7 @@ fn evaluate_in_part(
     let duration = short_duration(span.end - span.start);
     match evaluate_in_span(what, span, seen) {
         (ExpectationResult::No, measured) if may_follow => {
-            let measured = format!("{measured}, but the run ended {duration} after the step");
+            let measured = format!("{measured}, but the run ended {duration} into that period");
             (ExpectationResult::Unknown, measured)
         }
         result => result,
@@ -300,6 +303,20 @@ mod tests {
         };
         assert_eq!(results(5, 9), (ExpectationResult::No, ExpectationResult::No));
         assert_eq!(results(9, 10), (ExpectationResult::Unknown, ExpectationResult::No));
+    }
+
+    #[test]
+    fn an_interrupted_run_breaks_only_what_the_rest_could_not_have_mended() {
+        let text = "name = \"long\"\nteaches = \"Something.\"\nnodes = 3\nlasts = \"60s\"\n\
+                    expect = [\"at least 2 elections\", \"4 voters\", \"no election\"]\n\
+                    [[step]]\ndo = \"isolate leader\"\nfor = \"4s\"\n";
+        let scenario = crate::read(crate::Source { name: "long.toml", text }).unwrap();
+        let results = |lasted| {
+            let findings = evaluate(&scenario, &Timeline { lasted: secs(lasted), ..seen() });
+            Vec::from_iter(findings.iter().map(|finding| finding.held.to_string()))
+        };
+        assert_eq!(results(10), ["unknown", "unknown", "NO"]);
+        assert_eq!(results(60), ["NO", "NO", "NO"]);
     }
 
     #[test]

@@ -73,6 +73,15 @@ function head() {
   ];
 }
 
+function expectations() {
+  if (data.expectations.length === 0) return null;
+  const looks = { yes: {}, no: { class: "broken" }, unknown: { class: "unseen" } };
+  const item = ({ text, line, held, measured }) =>
+    element("li", looks[held], element("b", null, text), ` (line ${line}): ${measured}`);
+  return card(element("h2", null, "Expectations"),
+    element("ul", { class: "checks" }, ...data.expectations.map(item)));
+}
+
 function guarantees() {
   const looks = { held: {}, violated: { class: "broken" }, unknown: { class: "unseen" } };
   const item = (look, name, text) => element("li", look, element("b", null, name), `: ${text}`);
@@ -611,8 +620,8 @@ function timeline() {
 }
 
 document.title = `${data.verdict}: kvctl verify, seed ${data.seed}`;
-document.getElementById("main").replaceChildren(...[...head(), timeline(), guarantees(),
-  violations(), tiles(), ...figures()].filter((it) => it !== null));
+document.getElementById("main").replaceChildren(...[...head(), expectations(), timeline(),
+  guarantees(), violations(), tiles(), ...figures()].filter((it) => it !== null));
 draw();
 window.addEventListener("resize", draw);
 matchMedia("(prefers-color-scheme: dark)").addEventListener("change", draw);

@@ -13,17 +13,19 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::known_bugs::{BugMatch, BugMatches};
-use super::properties::{FoundViolation, all_violations, distinct_violations, properties};
+use super::experiment::judgement::Judgement;
+use super::known_bugs::BugMatch;
+use super::properties::{FoundViolation, all_violations, distinct_violations};
 use super::statistics::{Curves, Statistics};
 use super::summary::{Summary, common_name};
-use super::verdict::{ClusterDescription, TrialRecording, TrialResult, TrialVerdict};
+use super::verdict::{ClusterDescription, TrialRecording, TrialVerdict};
 use super::workload::Workload;
 use kvraft_advice::Command;
 use kvraft_checker::history::{Call, FUNCTIONS, Found, History, Operation, Outcome};
 use kvraft_checker::judge::Violation;
-use kvraft_checker::store::{CitedRequest, Details};
+use kvraft_checker::store::CitedRequest;
 use kvraft_observe::VERSION;
+use kvraft_scenario::Finding;
 use kvraft_types::NodeId;
 
 const TEMPLATE: &str = include_str!("report.html");
@@ -49,7 +51,8 @@ struct ReportData<'a> {
     /// Includes `kubernetes`, which the JSON of `workload` omits.
     workload_names: Vec<&'static str>,
     allowed_faults: &'a [String],
-    summary: Summary,
+    summary: &'a Summary,
+    expectations: &'a [Finding],
     /// True if the reason describes the first of the violations.
     explains_first: bool,
     keys_judged: usize,
@@ -97,17 +100,9 @@ struct ReportedViolation<'a> {
     known_bug: Option<&'a BugMatch>,
 }
 
-/// Returns the whole page, which names the known bugs and draws the requests in `details`. `path`
-/// is the location of the history.
-pub(crate) fn page(
-    record: &TrialRecording,
-    judgement: &TrialResult,
-    known: &BugMatches,
-    details: &BTreeMap<usize, Details>,
-    statistics: &Statistics,
-    path: &str,
-) -> String {
-    let data = data(record, judgement, known, details, statistics, path);
+/// Returns the whole page. `path` is the location of the history.
+pub fn page(judgement: &Judgement, path: &str) -> String {
+    let data = data(judgement, path);
     // The data contains nothing that JSON cannot represent, so this does not fail.
     let json = serde_json::to_string(&data).unwrap_or_default().replace('<', "\\u003c");
     let (before, after) = TEMPLATE.split_once("/*DATA*/").unwrap_or((TEMPLATE, ""));
@@ -115,21 +110,14 @@ pub(crate) fn page(
     [&before.replace("/*STYLE*/", STYLE), json.as_str(), between, SCRIPT, end].concat()
 }
 
-fn data<'a>(
-    record: &'a TrialRecording,
-    judgement: &'a TrialResult,
-    known: &'a BugMatches,
-    details: &BTreeMap<usize, Details>,
-    statistics: &'a Statistics,
-    path: &str,
-) -> ReportData<'a> {
+fn data<'a>(judgement: &'a Judgement, path: &str) -> ReportData<'a> {
+    let Judgement { record, result, known_bugs: known, details, statistics, summary, .. } =
+        judgement;
     let history = record.history();
-    let properties = properties(history, &judgement.subjects);
-    let summary = Summary::of(record, judgement, &properties, known);
     // The page begins with the violation that the reason describes.
     let is_main = |it: &FoundViolation<'_>| Some(it.index) == summary.subject;
-    let main = all_violations(&judgement.subjects, known).into_iter().filter(is_main);
-    let others = distinct_violations(&judgement.subjects, known).into_iter();
+    let main = all_violations(&result.subjects, known).into_iter().filter(is_main);
+    let others = distinct_violations(&result.subjects, known).into_iter();
     let violations = Vec::from_iter(main.chain(others.filter(|it| !is_main(it))));
     let part: BTreeSet<usize> =
         violations.iter().flat_map(|it| it.violation.part.iter().copied()).collect();
@@ -154,7 +142,7 @@ fn data<'a>(
     let reported = violations.iter().map(|it| reported_violation(history, &lanes, it, cited(it)));
     let reported = reported.collect();
     ReportData {
-        verdict: judgement.verdict,
+        verdict: result.verdict,
         seed: record.seed,
         began_unix_millis: record.began_unix_millis,
         build: VERSION,
@@ -165,7 +153,8 @@ fn data<'a>(
         allowed_faults: &record.allowed_faults,
         explains_first: summary.subject.is_some(),
         summary,
-        keys_judged: BTreeSet::from_iter(judgement.subjects.iter().flat_map(|it| &it.keys)).len(),
+        expectations: &judgement.findings,
+        keys_judged: BTreeSet::from_iter(result.subjects.iter().flat_map(|it| &it.keys)).len(),
         statistics,
         curves: &statistics.curves,
         end: seconds(end(history).max(record.worked.as_nanos() as u64)),

@@ -18,7 +18,8 @@ use kvraft_config::Address;
 use kvraft_control::ControlError;
 use kvraft_net::login::Login;
 use kvraft_scenario::expectation::Expectation;
-use kvraft_scenario::{ExpectationResult, Finding, Scenario, Timeline, evaluate};
+use kvraft_scenario::{ExpectationResult, Scenario, Timeline, evaluate};
+use kvraft_text::units::short_duration;
 
 /// Scenario in progress.
 pub struct ScenarioFaults {
@@ -47,8 +48,8 @@ impl ScenarioFaults {
         })
     }
 
-    /// Evaluates the scenario's expectations.
-    pub fn evaluate(self, judgement: Judgement) -> ScenarioResult {
+    /// Evaluates the scenario's expectations, and adds them to the verdict.
+    pub fn evaluate(self, mut judgement: Judgement, end: End) -> ScenarioResult {
         let (mut timeline, never_began) = self.runner.timeline(judgement.record.history());
         add_verdicts(&mut timeline, &judgement, &BugMatches::default());
         let strict = evaluate(&self.scenario, &timeline);
@@ -69,8 +70,20 @@ impl ScenarioFaults {
                 }
             }
         }
+        if end == End::Interrupted {
+            let [lasted, lasts] = [timeline.lasted, self.scenario.lasts].map(short_duration);
+            judgement
+                .worsen(TrialVerdict::Unknown, format!("interrupted after {lasted} of {lasts}"));
+        }
+        findings.into_iter().for_each(|finding| judgement.add_finding(finding));
+        if let Some((_, why)) = &never_began {
+            let is_excused =
+                timeline.lasted < self.scenario.lasts || users_fault(&judgement).is_some();
+            let verdict = if is_excused { TrialVerdict::Unknown } else { TrialVerdict::Violation };
+            judgement.worsen(verdict, format!("a step never began: {why}"));
+        }
         ScenarioResult {
-            findings,
+            end,
             scenario: self.scenario,
             judgement,
             timeline,
@@ -124,14 +137,12 @@ impl Faults for ScenarioFaults {
         }
     }
 
-    /// A part of a scenario says nothing about its expectations.
+    /// A user's test that was stopped has no result.
     fn check_end(&self, end: End) -> Result<(), ExperimentError> {
-        match end {
-            End::Finished => Ok(()),
-            End::Interrupted => {
-                Err(ExperimentError::Cancelled { is_healed: self.healing.is_none() })
-            }
+        if end == End::Interrupted && self.runner.has_program() {
+            return Err(ExperimentError::Cancelled);
         }
+        Ok(())
     }
 
     async fn log(&mut self) -> FaultLog {
@@ -153,42 +164,8 @@ pub struct ScenarioResult {
     pub timeline: Timeline,
     /// Index of the step that never began, and the reason.
     pub never_began: Option<(usize, String)>,
-    pub findings: Vec<Finding>,
+    pub end: End,
     pub messages: Vec<TimedMessage>,
-}
-
-impl ScenarioResult {
-    /// Returns one sentence on why the verdict is not valid.
-    pub fn reason(&self) -> Option<String> {
-        let (held, verb) = match self.verdict() {
-            same if same == self.judgement.result.verdict => {
-                return self.judgement.summary.reason.clone();
-            }
-            TrialVerdict::Violation => (ExpectationResult::No, "did not hold"),
-            _ => (ExpectationResult::Unknown, "could not be checked"),
-        };
-        match self.findings.iter().find(|finding| finding.held == held) {
-            Some(Finding { text, measured, .. }) => Some(format!("`{text}` {verb}: {measured}")),
-            None => self.never_began.as_ref().map(|(_, why)| format!("a step never began: {why}")),
-        }
-    }
-
-    /// Combines all results. One broken expectation is a violation, and an unknown result is never
-    /// valid.
-    pub fn verdict(&self) -> TrialVerdict {
-        let any = |held| self.findings.iter().any(|finding| finding.held == held);
-        match self.judgement.result.verdict {
-            TrialVerdict::Violation => TrialVerdict::Violation,
-            _ if any(ExpectationResult::No) => TrialVerdict::Violation,
-            _ if self.never_began.is_some() => match users_fault(&self.judgement) {
-                Some(_) => TrialVerdict::Unknown,
-                None => TrialVerdict::Violation,
-            },
-            TrialVerdict::Unknown => TrialVerdict::Unknown,
-            TrialVerdict::Valid if any(ExpectationResult::Unknown) => TrialVerdict::Unknown,
-            TrialVerdict::Valid => TrialVerdict::Valid,
-        }
-    }
 }
 
 /// Returns the workload that a scenario describes.

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::disruptions::Disruptions;
+use super::experiment::judgement::Judgement;
 use super::exposure::missed_faults;
 use super::history_writer::RecordedHistory;
 use super::verdict::{ClusterDescription, TrialResult};
@@ -98,15 +99,15 @@ fn judge(record: &TrialRecording, limits: Limits<'_>) -> TrialResult {
     TrialResult { subjects, verdict }
 }
 
-fn html(record: &TrialRecording, result: &TrialResult, statistics: &Statistics) -> String {
-    let (bugs, details) = Default::default();
-    super::report::page(record, result, &bugs, &details, statistics, "/h.jsonl")
+fn html(record: &TrialRecording, result: &TrialResult) -> String {
+    let (bugs, details, took) = Default::default();
+    let judgement = Judgement::new(record.clone(), result.clone(), bugs, details, took);
+    super::report::page(&judgement, "/h.jsonl")
 }
 
 fn page(record: &TrialRecording) -> (TrialVerdict, String) {
     let judgement = judge(record, Limits { steps: 1_000_000, go_on: &mut |_| true });
-    let statistics = Statistics::of(record);
-    (judgement.verdict, html(record, &judgement, &statistics))
+    (judgement.verdict, html(record, &judgement))
 }
 
 #[test]
@@ -199,10 +200,9 @@ fn the_report_samples_a_large_history_and_says_so() {
     };
     let mut record = record(&generate(&plan));
     record.injected_faults = vec![injected_fault(1, 2, None)];
-    let statistics = Statistics::of(&record);
     let judgement = judge(&record, Limits { steps: 0, go_on: &mut |_| false });
     assert_eq!(judgement.verdict, TrialVerdict::Unknown);
-    let page = html(&record, &judgement, &statistics);
+    let page = html(&record, &judgement);
     assert!(page.contains("\"count\":100000") && page.contains("of the rest, one in "));
     assert!(page.contains("pause \\u003cleader>"));
     assert!(page.len() < 3_000_000, "{}", page.len());

@@ -109,16 +109,16 @@ impl TrialRecording {
     }
 }
 
-/// Verdict on a trial.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+/// Verdict on a trial. A greater one is worse.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum TrialVerdict {
     /// There is no evidence against the store.
     Valid,
-    /// There is a contradiction, or a condition did not hold.
-    Violation,
     /// Some keys or conditions could not be checked, and there is no evidence against the store.
     Unknown,
+    /// There is a contradiction, or a condition did not hold.
+    Violation,
 }
 
 impl TrialVerdict {

@@ -29,6 +29,13 @@ fn write(home: &Home, text: &str) -> String {
     path
 }
 
+/// Returns the JSON from which an HTML report draws itself.
+fn data_of_report(path: &str) -> serde_json::Value {
+    let page = std::fs::read_to_string(path).unwrap();
+    let start = page.find("{\"verdict\"").unwrap();
+    serde_json::Deserializer::from_str(&page[start..]).into_iter().next().unwrap().unwrap()
+}
+
 #[test]
 fn expectations_are_evaluated_and_reported() {
     let home = home_with_a_core();
@@ -52,8 +59,16 @@ fn expectations_are_evaluated_and_reported() {
 fn a_failed_expectation_exits_with_4() {
     let home = home_with_a_core();
     let path = write(&home, &short("no election", ""));
-    let CommandOutput { code, out, err } = home.run(&["chaos", "run", &path, "--up"]);
+    let report = home.file("report.html");
+    let CommandOutput { code, out, err } =
+        home.run(&["chaos", "run", &path, "--up", "--report", &report]);
     assert_eq!(code, 4, "{out} {err}");
+    let data = data_of_report(&report);
+    let reason = data["summary"]["reason"].as_str().unwrap();
+    assert!(reason.starts_with("`no election` did not hold"), "{reason}");
+    assert_eq!(out.lines().last().unwrap(), format!("violation: {reason}"));
+    assert_eq!(data["verdict"], "violation");
+    assert_eq!(data["expectations"][0]["held"], "no");
     let line = out.lines().find(|line| line.contains("no election")).unwrap_or_default();
     assert!(line.contains("NO") && !line.contains("0 elections"), "{out}");
     assert!(out.contains(" s  isolate "), "steps are printed as they happen: {out}");
@@ -149,4 +164,34 @@ fn killing_the_command_leaves_no_fault() {
     wait_until("it ends in its time", || cluster.ok("chaos status") == "no fault is active\n");
     cluster.ok("cluster wait --ready");
     cluster.ok("put a b");
+}
+
+/// Returns a scenario that no test waits for. Its second step is far away.
+fn endless() -> String {
+    let later = "[[step]]\nat = \"50m\"\ndo = \"snapshot now\"\nexpect = \"at least 1 write\"\n";
+    short("at least 9 elections", later).replace("10s", "60m").replace("4s", "40m")
+}
+
+#[test]
+fn an_interrupted_run_reports_the_part_that_ran() {
+    let cluster = TestCluster::local(3);
+    let path = write(&cluster, &endless());
+    let report = cluster.file("report.html");
+    let run = cluster.spawn(&["chaos", "run", &path, "--report", &report, "-o", "json"]);
+    wait_until("no fault is active", || cluster.json("chaos status")["faults"][0].is_object());
+    let CommandOutput { code, out, err } = run.interrupt();
+    assert_eq!(code, 130, "{out} {err}");
+    let printed: serde_json::Value = serde_json::from_str(&out).unwrap();
+    assert!(printed["interrupted"] == true && printed["verdict"] == "unknown", "{out}");
+    let data = data_of_report(&report);
+    assert_eq!(data["verdict"], "unknown");
+    assert_eq!(data["expectations"], printed["expectations"]);
+    assert_eq!(data["injuries"][0]["kind"], "isolate");
+    assert_eq!(cluster.ok("chaos status"), "no fault is active\n");
+
+    // A run that ends without a verdict leaves this report as it is.
+    let run = cluster.spawn(&["chaos", "run", &path, "--report", &report]);
+    wait_until("no fault is active", || cluster.json("chaos status")["faults"][0].is_object());
+    drop(run);
+    assert_eq!(data_of_report(&report), data);
 }

@@ -3,7 +3,7 @@
 use serde::Serialize;
 
 use super::render::{ScenarioRunJson, print_text, to_json};
-use super::{Run, ScenarioRunResult, exit_code, run_on_new_cluster, temporary_config};
+use super::{Run, ScenarioRunResult, run_on_new_cluster, temporary_config};
 use kvraft_cli::Global;
 use kvraft_cli::common::interrupt::Interrupt;
 use kvraft_cli::failure::{CommandResult, Failure};
@@ -45,6 +45,9 @@ pub async fn run(
             print_text(&result).and_then(|()| output::line(""))?;
         }
         results.push(result);
+        if results.iter().any(ScenarioRunResult::is_interrupted) {
+            break;
+        }
     }
     match global.output {
         Format::Json => {
@@ -53,17 +56,20 @@ pub async fn run(
             output::json(&ComparisonJson { runs: runs.collect() })?;
         }
         Format::Name => results.iter().try_for_each(|it| output::verbatim(it.verdict().name()))?,
-        Format::Table => print_table(&command.consensus, &results)?,
+        Format::Table => print_table(&command.consensus[..results.len()], &results)?,
     }
-    Ok(exit_code(&results.iter().map(ScenarioRunResult::verdict).collect::<Vec<_>>()))
+    // Of equal verdicts this takes the last, which is the one that may have been interrupted.
+    let worst = results.iter().max_by_key(|result| result.verdict());
+    Ok(worst.map_or(0, ScenarioRunResult::exit_code))
 }
 
 fn print_table(algorithms: &[Algorithm], results: &[ScenarioRunResult]) -> Result<(), Failure> {
     let names = algorithms.iter().map(|it| it.slug());
     let mut table = Table::new(&["expectation"].into_iter().chain(names).collect::<Vec<_>>());
     // All runs have the same expectations, in the same order.
-    for (at, finding) in results[0].result.findings.iter().enumerate() {
-        let held = results.iter().map(|result| result.result.findings[at].held.to_string());
+    for (at, finding) in results[0].result.judgement.findings.iter().enumerate() {
+        let held =
+            results.iter().map(|result| result.result.judgement.findings[at].held.to_string());
         table.add_row([finding.text.clone()].into_iter().chain(held));
     }
     table.add_row(["verdict"].into_iter().chain(results.iter().map(|it| it.verdict().name())));

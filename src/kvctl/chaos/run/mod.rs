@@ -21,7 +21,7 @@ use kvraft_cli::common::interrupt::Interrupt;
 use kvraft_cli::common::job::{Job, Needs};
 use kvraft_cli::common::output_files::{self, OutputFileArgs, OutputFiles};
 use kvraft_cli::common::temporary_cluster::TemporaryCluster;
-use kvraft_cli::failure::{CommandResult, Failure};
+use kvraft_cli::failure::{CommandResult, Exit, Failure};
 use kvraft_cli::output;
 use kvraft_config::{ClusterConfig, ClusterDirectory, Home};
 use kvraft_consensus::Algorithm;
@@ -34,9 +34,9 @@ use kvraft_supervisor::engine::Feature;
 use kvraft_supervisor::launch::StartOptions;
 use kvraft_trial::convictions::evidence_copy;
 use kvraft_trial::engine_fit::check_engine;
-use kvraft_trial::experiment::Experiment;
 use kvraft_trial::experiment::cluster::RunningCluster;
 use kvraft_trial::experiment::watchdog::SupervisorWatchdog;
+use kvraft_trial::experiment::{End, Experiment};
 use kvraft_trial::program_link::check_without_program;
 use kvraft_trial::scenario_faults::{self, ScenarioFaults, ScenarioResult};
 use kvraft_trial::{Trial, TrialOptions, TrialVerdict, maintenance};
@@ -46,7 +46,7 @@ use kvraft_types::NodeId;
 ///
 /// Clients use the cluster through every node and record the responses. Meanwhile, the steps run
 /// and are printed as they happen. The nodes end every fault by themselves, even if this command is
-/// killed; Ctrl-C heals all faults.
+/// killed. Ctrl-C heals all faults and reports the part that ran; a second Ctrl-C exits.
 ///
 /// At the end the cluster must recover. The command then reads every key through every node,
 /// compares the replicas, checks the history and evaluates the expectations of the scenario against
@@ -67,14 +67,14 @@ with --up to .verify/… next to the clusters. The files of the last five runs a
 
 Exit codes: 0 all expectations held; 4 an expectation failed, a step never began, or the history is
 contradictory; 5 something could not be checked; 2 the scenario is invalid or does not fit this
-cluster.
+cluster; 130 interrupted, without a violation so far.
 
-JSON fields: schema_version, scenario, seed, verdict (valid, violation, unknown), steps: line, text,
-began_seconds, ended_seconds; never_began: line, why; expectations: line, text, held (yes, no,
-unknown), measured; checks: name, held, detail, and known_bugs (as in kvctl verify); told: seconds,
-what; history: path, lines, xxh3; report; reason. With two algorithms: schema_version, runs:
-consensus and these fields; the exit code is that of the worse verdict. With --list:
-schema_version, scenarios (names).")]
+JSON fields: schema_version, scenario, seed, verdict (valid, violation, unknown), interrupted,
+steps: line, text, began_seconds, ended_seconds; never_began: line, why; expectations: line, text,
+held (yes, no, unknown), measured; checks: name, held, detail, and known_bugs (as in kvctl verify);
+told: seconds, what; history: path, lines, xxh3; report; reason. With two algorithms:
+schema_version, runs: consensus and these fields; the exit code is that of the worse verdict. With
+--list: schema_version, scenarios (names).")]
 pub struct Run {
     /// Scenario to run: a file, or the name of a built-in one
     #[arg(value_name = "FILE", required = true)]
@@ -155,7 +155,7 @@ async fn run(global: &Global, mut command: Run) -> CommandResult {
         let result =
             run_scenario(global, &command, scenario, watchdog, &runs, &mut interrupt).await?;
         render::print_results(global, &result)?;
-        return Ok(exit_code(&[result.verdict()]));
+        return Ok(result.exit_code());
     }
     if command.consensus.len() > 1 {
         return comparison::run(global, &command, &scenario, &mut interrupt).await;
@@ -164,7 +164,7 @@ async fn run(global: &Global, mut command: Run) -> CommandResult {
     let config = temporary_config(global, &scenario, algorithm)?;
     let result = run_on_new_cluster(global, &command, scenario, &config, &mut interrupt).await?;
     render::print_results(global, &result)?;
-    Ok(exit_code(&[result.verdict()]))
+    Ok(result.exit_code())
 }
 
 fn list(global: &Global) -> CommandResult {
@@ -250,7 +250,19 @@ pub struct ScenarioRunResult {
 
 impl ScenarioRunResult {
     fn verdict(&self) -> TrialVerdict {
-        self.result.verdict()
+        self.result.judgement.result.verdict
+    }
+
+    fn is_interrupted(&self) -> bool {
+        self.result.end == End::Interrupted
+    }
+
+    /// A violation in the part that ran matters more than the interrupt.
+    fn exit_code(&self) -> u8 {
+        match self.verdict() {
+            TrialVerdict::Unknown if self.is_interrupted() => Exit::Interrupted as u8,
+            verdict => exit_code(verdict),
+        }
     }
 }
 
@@ -292,15 +304,7 @@ async fn run_scenario(
     let trial = Trial::start(&cluster, options).await?;
     let clock = trial.history_handle();
     let faults = ScenarioFaults::start(&scenario, &supervisor, command.yes, login, clock).await?;
-    let wording = Wording {
-        prints_steps: true,
-        cancelled: Some(|is_healed| match is_healed {
-            true => "interrupted; the scenario's faults are healed",
-            false => "interrupted; the scenario's faults will expire",
-        }),
-        has_faults: true,
-        ..Wording::default()
-    };
+    let wording = Wording { prints_steps: true, has_faults: true, ..Wording::default() };
     let terminal =
         Terminal::new(global, wording, Some(&output_files)).accepting(command.accept.bugs());
     let experiment = Experiment { load: trial, faults, watchdog: Some(watchdog) };
@@ -309,7 +313,9 @@ async fn run_scenario(
     if command.up {
         keep_evidence(&cluster.status, &output_files)?;
     }
-    let judgement = terminal.judge(record, CHECK_TIMEOUT, interrupt).await?;
+    let judgement = terminal.check(record, CHECK_TIMEOUT, interrupt).await?;
+    let result = observed.faults.evaluate(judgement, observed.end);
+    terminal.write_report(&result.judgement)?;
     drop(terminal);
-    Ok(ScenarioRunResult { result: observed.faults.evaluate(judgement), output_files })
+    Ok(ScenarioRunResult { result, output_files })
 }

@@ -23,7 +23,8 @@ pub struct ScenarioRunJson<'a> {
     scenario: &'a str,
     seed: u64,
     verdict: TrialVerdict,
-    reason: Option<String>,
+    interrupted: bool,
+    reason: Option<&'a str>,
     steps: Vec<StepJson<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     never_began: Option<NeverBegan<'a>>,
@@ -65,8 +66,9 @@ pub fn print_results(global: &Global, result: &ScenarioRunResult) -> Result<(), 
 }
 
 pub fn to_json(result: &ScenarioRunResult) -> ScenarioRunJson<'_> {
-    let ScenarioRunResult { result, output_files } = result;
-    let ScenarioResult { scenario, judgement, timeline, never_began, findings, messages } = result;
+    let ScenarioResult { scenario, judgement, timeline, never_began, messages, .. } =
+        &result.result;
+    let output_files = &result.output_files;
     let record = &judgement.record;
     let steps = scenario.steps.iter().zip(&timeline.steps).map(|(step, (began, ended))| StepJson {
         line: step.line,
@@ -83,10 +85,11 @@ pub fn to_json(result: &ScenarioRunResult) -> ScenarioRunJson<'_> {
         scenario: &scenario.name,
         seed: record.seed,
         verdict: result.verdict(),
-        reason: result.reason(),
+        interrupted: result.is_interrupted(),
+        reason: judgement.summary.reason.as_deref(),
         steps: steps.collect(),
         never_began,
-        expectations: findings,
+        expectations: &judgement.findings,
         checks: &record.checks,
         known_bugs: judgement.known_bugs.bugs(),
         told: messages
@@ -103,9 +106,9 @@ pub fn to_json(result: &ScenarioRunResult) -> ScenarioRunJson<'_> {
 }
 
 pub fn print_text(result: &ScenarioRunResult) -> Result<(), Failure> {
-    let ScenarioRunResult { result, output_files } = result;
-    let ScenarioResult { scenario, judgement, findings, never_began, .. } = result;
-    let Judgement { record, known_bugs, summary, took, .. } = judgement;
+    let ScenarioResult { scenario, judgement, never_began, timeline, .. } = &result.result;
+    let Judgement { record, known_bugs, summary, findings, took, .. } = judgement;
+    let output_files = &result.output_files;
     output::line("")?;
     print_findings(findings)?;
     print_guarantees(summary)?;
@@ -122,7 +125,7 @@ pub fn print_text(result: &ScenarioRunResult) -> Result<(), Failure> {
     render::print_violation_of(summary.subject, &check)?;
     output::line(format!("history: {}", output_files.history.display()))?;
     output::line(format!("report: {}", output_files.report.display()))?;
-    if let Some(reason) = result.reason() {
+    if let Some(reason) = &summary.reason {
         return output::line(format!("{}: {reason}", result.verdict().name()));
     }
     output::line(format!(
@@ -130,7 +133,7 @@ pub fn print_text(result: &ScenarioRunResult) -> Result<(), Failure> {
         result.verdict().name(),
         history.operations.len(),
         check.keys,
-        counted(result.timeline.elections.len() as u64, "election"),
+        counted(timeline.elections.len() as u64, "election"),
         short_duration(*took),
         record.seed,
         describe_accepted(known_bugs),

@@ -40,18 +40,16 @@ impl Files {
         let or = |given: &Option<PathBuf>, name| given.clone().unwrap_or_else(|| own.join(name));
         let report = or(&test.report, "report.html");
         let junit = or(&test.junit, "junit.xml");
-        output_files::create(&report, FileKind::Report)?;
+        output_files::check_writable(&report, FileKind::Report)?;
         output_files::create(&junit, FileKind::Junit)?;
         // An earlier scenario stays unless this test finds a failure.
         let saved = or(&test.save, "scenario.toml");
-        FileKind::Scenario.check(&saved)?;
         if saved.as_os_str().as_encoded_bytes().ends_with(b"/") {
             fs::create_dir_all(&saved).map_err(|error| {
                 Failure::failed(format!("cannot create {}: {error}", saved.display()))
             })?;
-        } else if !saved.exists() {
-            output_files::create(&saved, FileKind::Scenario)?;
-            let _ = fs::remove_file(&saved);
+        } else if !saved.is_dir() {
+            output_files::check_writable(&saved, FileKind::Scenario)?;
         }
         Ok(Files { saved, own, report, junit, _lock })
     }

@@ -241,7 +241,7 @@ impl Faults for Drill {
 /// Returns the error for a drill that has ended before its fault began.
 fn early_end(end: End) -> ExperimentError {
     match end {
-        End::Interrupted => ExperimentError::Cancelled { is_healed: true },
+        End::Interrupted => ExperimentError::Cancelled,
         End::Finished => Failure::failed("the drill ended before its fault began").into(),
     }
 }

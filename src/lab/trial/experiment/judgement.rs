@@ -1,4 +1,4 @@
-//! The verdict on a trial's observations, and its report.
+//! The verdict on a trial's observations, and on a scenario's expectations.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,13 +8,13 @@ use std::time::{Duration, Instant};
 use super::parts::{Event, ExperimentError, Frontend};
 use crate::known_bugs::{self, AcceptedBugs, BugMatches};
 use crate::properties::{PropertyResult, properties};
-use crate::report;
 use crate::statistics::Statistics;
 use crate::summary::Summary;
-use crate::verdict::{TrialRecording, TrialResult};
+use crate::verdict::{TrialRecording, TrialResult, TrialVerdict};
 use kvraft_checker::DEFAULT_MAX_STEPS;
 use kvraft_checker::judge::Limits;
 use kvraft_checker::store::{Details, Verdicts, check_history};
+use kvraft_scenario::{ExpectationResult, Finding};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -24,10 +24,12 @@ pub struct Judgement {
     pub result: TrialResult,
     pub known_bugs: BugMatches,
     /// By the index of their subject.
-    details: BTreeMap<usize, Details>,
+    pub(crate) details: BTreeMap<usize, Details>,
     pub statistics: Statistics,
     pub properties: Vec<PropertyResult>,
     pub summary: Summary,
+    /// Results of a scenario's expectations. The verdict includes them.
+    pub findings: Vec<Finding>,
     /// Time that the check took.
     pub took: Duration,
 }
@@ -60,10 +62,50 @@ impl Judgement {
         }
     }
 
-    /// Returns the report as one HTML page. `history` is the path of the history's file.
-    pub fn report(&self, history: &str) -> String {
-        let Judgement { record, result, known_bugs, details, statistics, .. } = self;
-        report::page(record, result, known_bugs, details, statistics, history)
+    pub(crate) fn new(
+        record: TrialRecording,
+        result: TrialResult,
+        known_bugs: BugMatches,
+        details: BTreeMap<usize, Details>,
+        took: Duration,
+    ) -> Judgement {
+        let statistics = Statistics::of(&record);
+        let properties = properties(record.history(), &result.subjects);
+        Judgement {
+            summary: Summary::of(&record, &result, &properties, &known_bugs),
+            findings: Vec::new(),
+            record,
+            result,
+            known_bugs,
+            details,
+            statistics,
+            properties,
+            took,
+        }
+    }
+
+    /// One broken expectation is a violation, and an unknown result is never valid.
+    pub(crate) fn add_finding(&mut self, finding: Finding) {
+        let Finding { text, measured, .. } = &finding;
+        match finding.held {
+            ExpectationResult::Yes => {}
+            ExpectationResult::No => {
+                self.worsen(TrialVerdict::Violation, format!("`{text}` did not hold: {measured}"));
+            }
+            ExpectationResult::Unknown => {
+                let reason = format!("`{text}` could not be checked: {measured}");
+                self.worsen(TrialVerdict::Unknown, reason);
+            }
+        }
+        self.findings.push(finding);
+    }
+
+    /// Keeps the worse verdict. Of two equal ones, the earlier keeps its reason.
+    pub(crate) fn worsen(&mut self, verdict: TrialVerdict, reason: String) {
+        if verdict > self.result.verdict {
+            self.result.verdict = verdict;
+            self.summary.reason = Some(reason);
+        }
     }
 }
 
@@ -89,10 +131,5 @@ fn judge(
     let limits = Limits { steps: DEFAULT_MAX_STEPS, go_on: &mut go_on };
     let (verdict, known_bugs) = known_bugs::judge(&record, &verdicts, accepted, limits);
     let Verdicts { subjects, details } = verdicts;
-    let result = TrialResult { subjects, verdict };
-    let took = began.elapsed();
-    let statistics = Statistics::of(&record);
-    let properties = properties(record.history(), &result.subjects);
-    let summary = Summary::of(&record, &result, &properties, &known_bugs);
-    Judgement { record, result, known_bugs, details, statistics, properties, summary, took }
+    Judgement::new(record, TrialResult { subjects, verdict }, known_bugs, details, began.elapsed())
 }

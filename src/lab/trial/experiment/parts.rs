@@ -160,7 +160,7 @@ pub enum Event<'a> {
 #[derive(Debug, thiserror::Error)]
 pub enum ExperimentError {
     #[error("interrupted")]
-    Cancelled { is_healed: bool },
+    Cancelled,
     #[error("interrupted; nothing was checked")]
     Unchecked,
     #[error("the run has no verdict: it waited {} for {}", short_duration(*limit), stage.awaited())]

@@ -134,6 +134,10 @@ impl LiveScenarioRunner {
         self.began.elapsed()
     }
 
+    pub(crate) fn has_program(&self) -> bool {
+        self.program.is_some()
+    }
+
     pub fn is_over(&self) -> bool {
         self.elapsed() >= self.scenario.lasts
     }
