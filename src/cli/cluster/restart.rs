@@ -17,7 +17,7 @@ use kvraft_advice::Advice;
 use kvraft_config::ClusterConfig;
 use kvraft_config::applied::Pending;
 use kvraft_config::settings::Change;
-use kvraft_control::{Action, SupervisorClient};
+use kvraft_control::SupervisorClient;
 use kvraft_net::tls::cluster_mode;
 use kvraft_supervisor::rolling_restart::{self, Rank, RestartOptions};
 use kvraft_types::NodeId;
@@ -129,8 +129,7 @@ pub async fn restart_nodes(
 enum Scope {
     /// Every node must become ready, with the settings that were pending.
     Cluster { edits: Vec<Pending> },
-    /// The user has chosen the nodes, perhaps in a cluster without a quorum. So a node must become
-    /// ready only if it was before, and if another one follows.
+    /// The user has chosen the nodes.
     Nodes { count: usize },
 }
 
@@ -162,12 +161,8 @@ impl Restarts<'_> {
         let Scope::Nodes { count } = self.scope else {
             return global.cluster().restart_node(supervisor, node, options).await;
         };
-        let was_ready = supervisor.status().await?.node(node).is_some_and(|it| it.is_ready());
-        supervisor.act(Some(node), Action::Restart, options.yes).await?;
-        if was_ready && self.done.len() + 1 < count {
-            rolling_restart::wait_until_ready(supervisor, node, options.timeout).await?;
-        }
-        Ok(())
+        let is_last = self.done.len() + 1 == count;
+        rolling_restart::restart_chosen(supervisor, node, options, is_last).await
     }
 }
 

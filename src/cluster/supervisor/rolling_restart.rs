@@ -78,6 +78,22 @@ pub async fn restart(
     wait_until_ready(supervisor, node, timeout).await
 }
 
+/// Restarts one of the nodes that a user has chosen, perhaps in a cluster without a quorum. So the
+/// node must become ready only if it was before, and if another one follows.
+pub async fn restart_chosen(
+    supervisor: &SupervisorClient,
+    node: NodeId,
+    RestartOptions { timeout, yes }: RestartOptions,
+    is_last: bool,
+) -> Result<(), Failure> {
+    let was_ready = supervisor.status().await?.node(node).is_some_and(NodeState::is_ready);
+    supervisor.act(Some(node), Action::Restart, yes).await?;
+    if was_ready && !is_last {
+        wait_until_ready(supervisor, node, timeout).await?;
+    }
+    Ok(())
+}
+
 /// Waits until `node` is ready and the cluster has a leader.
 pub async fn wait_until_ready(
     supervisor: &SupervisorClient,

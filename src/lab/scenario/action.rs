@@ -40,7 +40,7 @@ pub enum AdminStep {
     Kill {
         nodes: Vec<NodeSelector>,
     },
-    /// Stops nodes gracefully, and starts them again.
+    /// Stops nodes gracefully, and starts them again: one after the other, and the leader last.
     Restart {
         nodes: Vec<NodeSelector>,
     },

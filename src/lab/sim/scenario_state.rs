@@ -25,6 +25,8 @@ pub struct SimScenarioRunner {
     pub(crate) stopped: BTreeSet<usize>,
     /// Operators' steps that have begun and are not complete.
     pub(crate) pending_steps: Vec<PendingStep>,
+    /// Steps `node restart` that have nodes left.
+    pub(crate) restarts: Vec<RollingRestart>,
     /// Time of the latest reading of the commit index, its result, and the result before it.
     pub(crate) commit_samples: (Instant, LogIndex, LogIndex),
     /// Time at which a fault next changes by itself, in milliseconds of simulated time.
@@ -53,6 +55,7 @@ impl SimScenarioRunner {
             faults: 0,
             stopped: BTreeSet::new(),
             pending_steps: Vec::new(),
+            restarts: Vec::new(),
             commit_samples: (Instant::default(), LogIndex(0), LogIndex(0)),
             changes_at: None,
             jumps: BTreeMap::new(),
@@ -85,4 +88,13 @@ pub struct PendingStep {
     pub(crate) leader: Option<NodeId>,
     /// Time of the next request.
     pub(crate) due: Instant,
+}
+
+/// Restart of nodes, one after the other.
+#[derive(Clone, Debug)]
+pub struct RollingRestart {
+    /// Indexes of the nodes that have not had their turn.
+    pub(crate) waiting: Vec<usize>,
+    /// Index of the node that must be ready again before the next turn.
+    pub(crate) awaited: Option<usize>,
 }

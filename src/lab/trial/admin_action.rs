@@ -10,6 +10,7 @@ use kvraft_chaos::{NodeSelector, select_nodes};
 use kvraft_config::Address;
 use kvraft_control::{Action, ClusterStatus, ControlError, State, SupervisorClient};
 use kvraft_scenario::action::{AdminStep, StepAction};
+use kvraft_supervisor::rolling_restart::{Rank, RestartOptions, restart_chosen};
 use kvraft_types::NodeId;
 
 /// Delay before a request is repeated.
@@ -22,6 +23,10 @@ pub enum ResolvedAdminAction {
     Act {
         nodes: Vec<NodeId>,
         action: Action,
+    },
+    /// Restarts these nodes one after the other.
+    RestartInTurn {
+        nodes: Vec<NodeId>,
     },
     Transfer {
         from: Option<NodeId>,
@@ -78,6 +83,18 @@ async fn try_once(
             done.into_iter().collect::<Result<Vec<_>, _>>()?;
             Ok("done".to_owned())
         }
+        ResolvedAdminAction::RestartInTurn { nodes } => loop {
+            let status = client.status().await?;
+            let Some(node) = nodes.iter().copied().min_by_key(|node| Rank::of(&status, *node))
+            else {
+                return Ok("done".to_owned());
+            };
+            nodes.retain(|other| *other != node);
+            let options = RestartOptions { timeout, yes: true };
+            if let Err(failure) = restart_chosen(&client, node, options, nodes.is_empty()).await {
+                return Ok(format!("not done: {}", failure.message));
+            }
+        },
         ResolvedAdminAction::Transfer { from, to } => {
             let leader = client.status().await?.leader;
             let is_done = if to.is_some() { leader == *to } else { leader != *from };
@@ -130,7 +147,10 @@ pub(crate) fn resolve(request: &AdminStep, status: &ClusterStatus) -> Result<Adm
     };
     Ok(AdminTask::Supervisor(match request {
         AdminStep::Kill { nodes } => act(nodes, Action::Kill)?,
-        AdminStep::Restart { nodes } => act(nodes, Action::Restart)?,
+        AdminStep::Restart { nodes } => match select(nodes)? {
+            nodes if nodes.len() > 1 => ResolvedAdminAction::RestartInTurn { nodes },
+            nodes => ResolvedAdminAction::Act { nodes, action: Action::Restart },
+        },
         AdminStep::Stop { nodes } => act(nodes, Action::Stop)?,
         AdminStep::Start { nodes } => act(nodes, Action::Start)?,
         AdminStep::Transfer { to } => {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::RESTART_DELAY;
 use crate::SimulatedCore;
 use crate::properties::{PropertyResult, PropertyViolation};
-use crate::scenario_state::{PendingStep, SimScenarioRunner};
+use crate::scenario_state::{PendingStep, RollingRestart, SimScenarioRunner};
 use crate::schedule::{OperatorRequest, Target};
 use crate::simulation::{ScheduledEvent, Simulation};
 use kvraft_chaos::{Effects, NodeSelector, select_nodes};
@@ -41,18 +41,12 @@ impl<C: SimulatedCore> Simulation<C> {
         let (leader, due) = (view.leader, self.now);
         let pending = |node| PendingStep { step: order.clone(), node, leader, due };
         let planned: Result<(), String> = match order {
-            AdminStep::Kill { nodes } | AdminStep::Restart { nodes } => {
-                indexes(nodes).map(|indexes| {
-                    for index in indexes {
-                        self.crash(index, self.loss(index));
-                        self.clear_pauses(runner, index);
-                        self.enqueue(
-                            self.now + RESTART_DELAY,
-                            ScheduledEvent::Start { node: index },
-                        );
-                    }
-                })
-            }
+            AdminStep::Kill { nodes } => indexes(nodes)
+                .map(|indexes| indexes.into_iter().for_each(|index| self.bounce(runner, index))),
+            AdminStep::Restart { nodes } => indexes(nodes).map(|waiting| {
+                runner.restarts.push(RollingRestart { waiting, awaited: None });
+                self.advance_restarts(runner);
+            }),
             AdminStep::Stop { nodes } => indexes(nodes).map(|indexes| {
                 for index in indexes {
                     if runner.stopped.insert(index) {
@@ -99,6 +93,32 @@ impl<C: SimulatedCore> Simulation<C> {
             AdminStep::Compact | AdminStep::Defragment { .. } => Ok(()),
         };
         Ok(planned.err())
+    }
+
+    /// Ends the process of a node, which the supervisor starts again.
+    fn bounce(&mut self, runner: &mut SimScenarioRunner, index: usize) {
+        self.crash(index, self.loss(index));
+        self.clear_pauses(runner, index);
+        self.enqueue(self.now + RESTART_DELAY, ScheduledEvent::Start { node: index });
+    }
+
+    /// Restarts the nodes whose turn has come, in the order of `kvctl node restart`: those that are
+    /// not ready, the followers, and the leader.
+    pub(super) fn advance_restarts(&mut self, runner: &mut SimScenarioRunner) {
+        for RollingRestart { mut waiting, mut awaited } in std::mem::take(&mut runner.restarts) {
+            while awaited.is_none_or(|index| self.follows_closely(runner, index)) {
+                let rank = |index: &usize| {
+                    (self.follows_closely(runner, *index), self.nodes[*index].leads)
+                };
+                let Some(next) = waiting.iter().copied().min_by_key(rank) else { break };
+                waiting.retain(|index| *index != next);
+                awaited = self.follows_closely(runner, next).then_some(next);
+                self.bounce(runner, next);
+            }
+            if !waiting.is_empty() {
+                runner.restarts.push(RollingRestart { waiting, awaited });
+            }
+        }
     }
 
     /// Ends the pauses of a node whose process has ended.

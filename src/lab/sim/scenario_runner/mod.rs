@@ -92,6 +92,7 @@ impl<C: SimulatedCore> Simulation<C> {
         }
         self.advance_periodic_faults(runner)?;
         self.retry_pending_steps(runner)?;
+        self.advance_restarts(runner);
         let scenario = Arc::clone(&runner.scenario);
         if let Some(index) = runner.scheduler.due(&scenario, &observation) {
             match self.begin_step(runner, index, &scenario.steps[index])? {
@@ -121,15 +122,17 @@ impl<C: SimulatedCore> Simulation<C> {
         if runner.began.is_some() && self.now < runner.touched + MAX_LAG {
             return false;
         }
-        let Some(leader) = self.leading() else { return false };
-        let follows = |id: &NodeId| {
-            let node = &self.nodes[(id.0 - 1) as usize];
-            let applied = node.replica.as_ref().map(|replica| replica.machine().applied_index());
-            node.paused == 0
-                && node.core().is_some_and(|core| core.leader() == Some(leader))
-                && applied >= Some(runner.commit_samples.2)
-        };
+        let follows = |id: &NodeId| self.follows_closely(runner, (id.0 - 1) as usize);
         self.members.0 > LogIndex(0) && self.members.1.members().iter().all(follows)
+    }
+
+    fn follows_closely(&self, runner: &SimScenarioRunner, index: usize) -> bool {
+        let Some(leader) = self.leading() else { return false };
+        let node = &self.nodes[index];
+        let applied = node.replica.as_ref().map(|replica| replica.machine().applied_index());
+        node.paused == 0
+            && node.core().is_some_and(|core| core.leader() == Some(leader))
+            && applied >= Some(runner.commit_samples.2)
     }
 
     fn view(&self) -> ClusterView {
@@ -181,6 +184,7 @@ impl<C: SimulatedCore> Simulation<C> {
         let Some(mut runner) = self.stage.take() else { return Ok(()) };
         runner.timeline.lasted = self.schedule.duration;
         runner.pending_steps.clear();
+        runner.restarts.clear();
         let healed = self.heal_injected(&mut runner);
         for index in std::mem::take(&mut runner.stopped) {
             self.nodes[index].held_down -= 1;
