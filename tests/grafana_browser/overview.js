@@ -1,5 +1,7 @@
 // Compares the overview's first screen with `kvctl cluster status` and with Prometheus' alerts.
 
+/* global document */
+
 const { execFileSync } = require("node:child_process");
 const { CONTENT, WINDOW, cutTexts, frameOf } = require("./panels.js");
 
@@ -100,7 +102,7 @@ async function problemsOfRunbookLink(page) {
     const { subject } = kvctl("help", "runbook", alert);
     await page.locator(`${CONTENT} a::-p-text(${alert})`).click();
     await page.waitForFunction(
-      (title) => [...document.querySelectorAll("section h2")].some((it) => it.textContent === title),
+      (title) => [...document.querySelectorAll("h2")].some((head) => head.textContent === title),
       {},
       subject,
     );

@@ -3,6 +3,8 @@
 // A panel whose queries succeed may still draw nothing. So a chart counts only if its canvas has
 // coloured pixels: its axes and its grid are grey.
 
+/* global NodeFilter, document, getComputedStyle */
+
 const { setTimeout } = require("node:timers/promises");
 const puppeteer = require("puppeteer-core");
 
@@ -102,8 +104,8 @@ function cutTexts(frame) {
     for (; box && frame.contains(box); box = box.parentElement) {
       if (box !== frame && getComputedStyle(box).overflow === "visible") continue;
       const { left, right, top, bottom } = box.getBoundingClientRect();
-      const excess = [left - whole.left, whole.right - right, top - whole.top, whole.bottom - bottom];
-      if (Math.max(...excess) > TOLERANCE) {
+      const sideways = Math.max(left - whole.left, whole.right - right);
+      if (Math.max(sideways, top - whole.top, whole.bottom - bottom) > TOLERANCE) {
         cut.push(text);
         break;
       }

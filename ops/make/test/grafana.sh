@@ -66,8 +66,9 @@ start() {
     run_clients >"$results/$cluster-clients.log" 2>&1 &
     clients=$!
     if compose_up=$(ops_field .grafana_container.command); then
-        docker compose version && docker info >/dev/null ||
+        if ! docker info >/dev/null || ! docker compose version; then
             cannot_run "this needs Grafana, or a running Docker with Compose"
+        fi
         log=$results/$cluster-grafana.log
         address=$(ops_field .grafana_container.address)
         sh -c "$compose_up" >"$log" 2>&1 &
@@ -94,8 +95,8 @@ finish() {
     stop
 }
 
-# look INCIDENT FAULT DASHBOARD...: checks the first screen, and the whole of each DASHBOARD. A fault
-# of the kind FAULT must have a mark.
+# look INCIDENT FAULT DASHBOARD...: checks the first screen, and the whole of each DASHBOARD. A
+# fault of the kind FAULT must have a mark.
 look() {
     say "$cluster, $1"
     node "$checker/check.js" "http://$address" "$start_millis" "$results/$cluster-$1" "${@:2}" ||
