@@ -124,10 +124,13 @@ DIAGNOSIS = table(
     header=False,
 )
 
+KEYS = "alertname, alertstate, severity"
+OF_PEERS = f'group by ({KEYS}, peer) (ALERTS{{{CLUSTER}, peer!=""}})'
 # An alert about a link or a follower names the affected node in `peer`.
-ACTIVE_ALERTS = f'label_replace(ALERTS{{{CLUSTER}}}, "node", "$1", "peer", "(.+)")'
-ALERT_KEYS = ["alertname", "alertstate", "severity", "runbook"]
-GROUPS = dict.fromkeys(ALERT_KEYS, {"operation": "groupby", "aggregations": []})
+ACTIVE_ALERTS = f"""\
+group by ({KEYS}, node) (ALERTS{{{CLUSTER}, peer=""}})
+or label_replace({OF_PEERS}, "node", "$1", "peer", "(.+)")"""
+GROUPS = dict.fromkeys([*KEYS.split(", "), "runbook"], {"operation": "groupby", "aggregations": []})
 GROUPS["node"] = {"operation": "aggregate", "aggregations": ["uniqueValues"]}
 NODE_LIST = {"targetField": "node (uniqueValues)", "destinationType": "string", "joinWith": ","}
 NODE_PREFIX = {"type": "regex", "options": {"pattern": "(.+)", "result": {"text": "node $1"}}}
@@ -139,8 +142,7 @@ ALERTS = table(
     "to its runbook, which `kvctl help ALERT` prints too. Good: none.",
     Query(
         "{{alertname}} {{alertstate}}",
-        f"group by ({', '.join(ALERT_KEYS)}, node) "
-        f'(label_join({ACTIVE_ALERTS}, "runbook", "", "alertname"))',
+        f'label_join({ACTIVE_ALERTS}, "runbook", "", "alertname")',
     ),
     columns={
         "alertname": "alert",
