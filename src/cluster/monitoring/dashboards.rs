@@ -24,7 +24,7 @@ const GRID_WIDTH: u64 = 24;
 /// Kind of a cluster, as far as its metrics differ.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Variant {
-    Raft,
+    CrashTolerant,
     Byzantine,
     Etcd,
 }
@@ -60,7 +60,7 @@ impl Variant {
     /// Returns false if the query does not apply.
     fn adapt_query(self, query: &mut Value) -> bool {
         let name = match self {
-            Variant::Raft => "raft",
+            Variant::CrashTolerant => "raft",
             Variant::Byzantine => "byzantine",
             Variant::Etcd => "etcd",
         };

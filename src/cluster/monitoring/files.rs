@@ -157,7 +157,7 @@ impl MonitoringPaths {
         } else if config.is_ok_and(|config| !config.consensus.capabilities().stable_leader) {
             Variant::Byzantine
         } else {
-            Variant::Raft
+            Variant::CrashTolerant
         };
         Ok(variant.dashboards()?)
     }

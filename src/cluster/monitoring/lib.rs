@@ -13,7 +13,7 @@
 //!   rules it has loaded (`load_check`).
 //! - Rules, alerts and dashboards come from `ops/prometheus` and `dashboards`, and are embedded in
 //!   this program. For rehearsals, all time windows are shortened by a factor of 60
-//!   ([`alert_windows`]). Each kind of cluster gets only the panels that it can fill (`dashboards`).
+//!   ([`alert_windows`]). A cluster gets only the panels that it can fill (`dashboards`).
 //! - Alerts are added to the cluster's history (`alerts`).
 //! - Both programs listen on 127.0.0.1 only, and keep their ports unless others take them.
 //! - A user without Grafana can start its official image instead ([`container`]).
