@@ -7,7 +7,7 @@ use nix::unistd::Pid;
 use serde_json::Value;
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::support::{Background, Home, TestCluster, wait_until};
+use crate::support::{Background, Home, TestCluster, node_limit, wait_until};
 
 fn active_faults(cluster: &TestCluster) -> usize {
     cluster.json("chaos status")["faults"].as_array().unwrap().len()
@@ -22,6 +22,7 @@ fn start_run(cluster: &TestCluster, options: &str) -> Background {
 
 #[test]
 fn a_valid_run_writes_all_reports_and_leaves_no_fault() {
+    node_limit::reserve_a_core();
     let cluster = TestCluster::local(5);
     let history = cluster.file("history.jsonl");
     let report = cluster.file("report.html");
@@ -59,6 +60,7 @@ fn a_valid_run_writes_all_reports_and_leaves_no_fault() {
 
 #[test]
 fn an_interrupted_run_has_a_verdict_and_a_killed_run_leaves_no_fault() {
+    node_limit::reserve_a_core();
     let cluster = TestCluster::local(3);
     let run = start_run(&cluster, "--faults partition,pause -o json");
     let interrupted = run.interrupt();
