@@ -124,13 +124,14 @@ DIAGNOSIS = table(
     header=False,
 )
 
-KEYS = "alertname, alertstate, severity"
+ALERT_LABELS = ["alertname", "alertstate", "severity"]
+KEYS = ", ".join(ALERT_LABELS)
 OF_PEERS = f'group by ({KEYS}, peer) (ALERTS{{{CLUSTER}, peer!=""}})'
 # An alert about a link or a follower names the affected node in `peer`.
 ACTIVE_ALERTS = f"""\
 group by ({KEYS}, node) (ALERTS{{{CLUSTER}, peer=""}})
 or label_replace({OF_PEERS}, "node", "$1", "peer", "(.+)")"""
-GROUPS = dict.fromkeys([*KEYS.split(", "), "runbook"], {"operation": "groupby", "aggregations": []})
+GROUPS = dict.fromkeys([*ALERT_LABELS, "runbook"], {"operation": "groupby", "aggregations": []})
 GROUPS["node"] = {"operation": "aggregate", "aggregations": ["uniqueValues"]}
 NODE_LIST = {"targetField": "node (uniqueValues)", "destinationType": "string", "joinWith": ","}
 NODE_PREFIX = {"type": "regex", "options": {"pattern": "(.+)", "result": {"text": "node $1"}}}

@@ -136,7 +136,7 @@ impl OutputFiles {
 
     /// Checks the report's path, and returns the writer of the history. Its buffer is small, so
     /// that the file follows the run closely.
-    pub fn create_files(&self) -> Result<Box<dyn Write>, Failure> {
+    pub fn create_history(&self) -> Result<Box<dyn Write>, Failure> {
         check_writable(&self.report, FileKind::Report)?;
         Ok(Box::new(BufWriter::new(create(&self.history, FileKind::History)?)))
     }
@@ -254,6 +254,6 @@ mod tests {
         let begin = |seed| OutputFiles::choose(&none, runs.path(), seed).unwrap();
         let first = begin(0);
         (1..KEPT_RUNS as u64 + 3).for_each(|seed| drop(begin(seed)));
-        first.create_files().unwrap();
+        first.create_history().unwrap();
     }
 }

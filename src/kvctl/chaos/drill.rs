@@ -158,7 +158,7 @@ async fn start_clients<'a>(
 ) -> Result<Session<'a>, Failure> {
     let output_files =
         OutputFiles::choose(&command.files, &output_files::runs_directory(directory), seed)?;
-    let history = output_files.create_files()?;
+    let history = output_files.create_history()?;
     let interrupt = Interrupt::new()?;
     output::note(format!(
         "drill: something will fail within {}; find the cause and repair it from another terminal \

@@ -57,7 +57,7 @@ pub async fn run(
     let directory = global.cluster().directory()?;
     let seed = rand::random::<u32>().into();
     let files = OutputFiles::choose(files, &runs_directory(&directory), seed)?;
-    let mut options = TrialOptions::new(seed, drill::workload(), Some(files.create_files()?));
+    let mut options = TrialOptions::new(seed, drill::workload(), Some(files.create_history()?));
     let supervisor = directory.supervisor_address();
     let cluster = RunningCluster::connect(&supervisor, global.login.get()?).await?;
     let guarded = cluster.guard_quota(options.workload.rate).await;

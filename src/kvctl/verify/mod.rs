@@ -223,7 +223,7 @@ impl Verify {
     ) -> Result<(OutputFiles, Box<dyn Write>), Failure> {
         let files = OutputFiles::choose(&self.files, runs, seed)?;
         output::note(format!("seed {seed}, history in {}", files.history.display()));
-        let history = files.create_files()?;
+        let history = files.create_history()?;
         self.junit
             .iter()
             .try_for_each(|path| output_files::create(path, FileKind::Junit).map(drop))?;

@@ -154,7 +154,8 @@ fn data<'a>(judgement: &'a Judgement, path: &str) -> ReportData<'a> {
         explains_first: summary.subject.is_some(),
         summary,
         expectations: &judgement.findings,
-        keys_judged: BTreeSet::from_iter(result.subjects.iter().flat_map(|it| &it.keys)).len(),
+        keys_judged: BTreeSet::from_iter(result.subjects.iter().flat_map(|subject| &subject.keys))
+            .len(),
         statistics,
         curves: &statistics.curves,
         end: seconds(end(history).max(record.worked.as_nanos() as u64)),

@@ -71,9 +71,10 @@ impl ScenarioFaults {
             }
         }
         if end == End::Interrupted {
-            let [lasted, lasts] = [timeline.lasted, self.scenario.lasts].map(short_duration);
-            judgement
-                .worsen(TrialVerdict::Unknown, format!("interrupted after {lasted} of {lasts}"));
+            let lasted = short_duration(timeline.lasted);
+            let planned = short_duration(self.scenario.lasts);
+            let reason = format!("interrupted after {lasted} of {planned}");
+            judgement.worsen(TrialVerdict::Unknown, reason);
         }
         findings.into_iter().for_each(|finding| judgement.add_finding(finding));
         if let Some((_, why)) = &never_began {

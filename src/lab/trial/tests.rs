@@ -100,8 +100,9 @@ fn judge(record: &TrialRecording, limits: Limits<'_>) -> TrialResult {
 }
 
 fn html(record: &TrialRecording, result: &TrialResult) -> String {
-    let (bugs, details, took) = Default::default();
-    let judgement = Judgement::new(record.clone(), result.clone(), bugs, details, took);
+    let bugs = Default::default();
+    let details = Default::default();
+    let judgement = Judgement::new(record.clone(), result.clone(), bugs, details, Duration::ZERO);
     super::report::page(&judgement, "/h.jsonl")
 }
 

@@ -293,7 +293,7 @@ async fn run_scenario(
         workload,
         covers_every_node: false,
         checks_soundness: false,
-        history: Some(output_files.create_files()?),
+        history: Some(output_files.create_history()?),
         prefix: "scenario/",
         joins: scenario.joins(),
         compaction: maintenance::compaction(&scenario),

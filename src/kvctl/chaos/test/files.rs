@@ -44,11 +44,12 @@ impl Files {
         output_files::create(&junit, FileKind::Junit)?;
         // An earlier scenario stays unless this test finds a failure.
         let saved = or(&test.save, "scenario.toml");
+        FileKind::Scenario.check(&saved)?;
         if saved.as_os_str().as_encoded_bytes().ends_with(b"/") {
             fs::create_dir_all(&saved).map_err(|error| {
                 Failure::failed(format!("cannot create {}: {error}", saved.display()))
             })?;
-        } else if !saved.is_dir() {
+        } else if !saved.exists() {
             output_files::check_writable(&saved, FileKind::Scenario)?;
         }
         Ok(Files { saved, own, report, junit, _lock })

@@ -41,8 +41,9 @@ impl<C: SimulatedCore> Simulation<C> {
         let (leader, due) = (view.leader, self.now);
         let pending = |node| PendingStep { step: order.clone(), node, leader, due };
         let planned: Result<(), String> = match order {
-            AdminStep::Kill { nodes } => indexes(nodes)
-                .map(|indexes| indexes.into_iter().for_each(|index| self.bounce(runner, index))),
+            AdminStep::Kill { nodes } => indexes(nodes).map(|indexes| {
+                indexes.into_iter().for_each(|index| self.kill_and_restart(runner, index))
+            }),
             AdminStep::Restart { nodes } => indexes(nodes).map(|waiting| {
                 runner.restarts.push(RollingRestart { waiting, awaited: None });
                 self.advance_restarts(runner);
@@ -96,7 +97,7 @@ impl<C: SimulatedCore> Simulation<C> {
     }
 
     /// Ends the process of a node, which the supervisor starts again.
-    fn bounce(&mut self, runner: &mut SimScenarioRunner, index: usize) {
+    fn kill_and_restart(&mut self, runner: &mut SimScenarioRunner, index: usize) {
         self.crash(index, self.loss(index));
         self.clear_pauses(runner, index);
         self.enqueue(self.now + RESTART_DELAY, ScheduledEvent::Start { node: index });
@@ -113,7 +114,7 @@ impl<C: SimulatedCore> Simulation<C> {
                 let Some(next) = waiting.iter().copied().min_by_key(rank) else { break };
                 waiting.retain(|index| *index != next);
                 awaited = self.follows_closely(runner, next).then_some(next);
-                self.bounce(runner, next);
+                self.kill_and_restart(runner, next);
             }
             if !waiting.is_empty() {
                 runner.restarts.push(RollingRestart { waiting, awaited });
