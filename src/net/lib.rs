@@ -12,6 +12,7 @@ pub mod memory_budget;
 pub mod pacer;
 pub mod rate_limit;
 pub mod resolver;
+pub mod runtime;
 pub mod socket_owner;
 pub mod stall_timer;
 pub mod sync;

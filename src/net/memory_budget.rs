@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use tokio::sync::{Notify, oneshot};
 
+use crate::runtime::Runtime;
 use kvraft_limits::ledger::{CallKind, Class, Ledger, Place, Share};
 use kvraft_limits::{Limits, max_wait};
 
@@ -25,10 +26,10 @@ type Waiter = oneshot::Sender<Reservation>;
 #[derive(Debug)]
 pub struct MemoryBudget {
     pub limits: Limits,
+    /// Timers and background tasks of everything that shares the budget.
+    pub runtime: Runtime,
     ledger: Mutex<Ledger<Waiter>>,
     became_tight: Notify,
-    /// False in a simulation, which ends each wait by its own clock.
-    has_timers: bool,
 }
 
 /// Bytes of a budget, which return to it when this value is dropped.
@@ -46,16 +47,12 @@ impl MemoryBudget {
     }
 
     pub fn within(limits: Limits) -> Arc<MemoryBudget> {
-        MemoryBudget::create(limits, true)
+        MemoryBudget::on(Runtime::Tokio, limits)
     }
 
-    pub fn simulated(limits: Limits) -> Arc<MemoryBudget> {
-        MemoryBudget::create(limits, false)
-    }
-
-    fn create(limits: Limits, has_timers: bool) -> Arc<MemoryBudget> {
+    pub fn on(runtime: Runtime, limits: Limits) -> Arc<MemoryBudget> {
         let ledger = Mutex::new(Ledger::new(limits.memory_bytes));
-        Arc::new(MemoryBudget { limits, ledger, became_tight: Notify::new(), has_timers })
+        Arc::new(MemoryBudget { limits, runtime, ledger, became_tight: Notify::new() })
     }
 
     pub fn limit(&self) -> usize {
@@ -75,6 +72,10 @@ impl MemoryBudget {
     /// See [`Ledger::is_tight`].
     pub fn is_tight(&self) -> bool {
         self.ledger().is_tight()
+    }
+
+    pub fn has_waiters(&self) -> bool {
+        self.ledger().has_waiters()
     }
 
     pub async fn until_tight(&self) {
@@ -177,10 +178,7 @@ impl Reservation {
         let place = budget.ledger().enqueue(share, bytes, waiter)?;
         let _queued = Queued { budget, place };
         budget.serve_waiters();
-        match budget.has_timers {
-            true => tokio::time::timeout(max_wait(timeout), granted).await.ok()?.ok(),
-            false => granted.await.ok(),
-        }
+        budget.runtime.timeout(max_wait(timeout), granted).await?.ok()
     }
 
     pub fn shrink(&mut self, bytes: usize) {
@@ -264,9 +262,10 @@ mod tests {
 
     #[test]
     fn threads_share_one_account() {
-        let budget = MemoryBudget::simulated(Limits { memory_bytes: 32 * MIB, ..Limits::DEFAULT });
+        let budget = MemoryBudget::new(32 * MIB);
         let work = || {
-            let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+            let mut runtime = tokio::runtime::Builder::new_current_thread();
+            let runtime = runtime.enable_time().build().unwrap();
             for _ in 0..2000 {
                 let _held =
                     runtime.block_on(budget.nothing(Class::Large).exchange(8 * MIB, TIMEOUT));

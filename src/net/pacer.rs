@@ -18,6 +18,7 @@ use std::sync::{Arc, Mutex};
 
 use tokio::sync::oneshot;
 
+use crate::runtime::Runtime;
 use crate::sync::lock;
 
 /// Cost of the steps in one round. Copying this much takes well under a millisecond.
@@ -29,12 +30,17 @@ pub struct Pacer(Arc<Mutex<Round>>);
 
 #[derive(Debug, Default)]
 struct Round {
+    runtime: Runtime,
     spent: usize,
     /// Steps that wait, each with its cost. A task begins new rounds for as long as there are any.
     waiting: VecDeque<(usize, oneshot::Sender<()>)>,
 }
 
 impl Pacer {
+    pub fn on(runtime: &Runtime) -> Pacer {
+        Pacer(Arc::new(Mutex::new(Round { runtime: runtime.clone(), ..Round::default() })))
+    }
+
     /// Waits until a step of this cost may run.
     pub async fn turn(&self, cost: usize) {
         if let Some(turn) = self.enqueue(cost) {
@@ -50,16 +56,16 @@ impl Pacer {
                 round.spent += cost;
                 return None;
             }
-            tokio::task::spawn_local(self.clone().run_rounds());
+            round.runtime.spawn(self.clone().run_rounds(round.runtime.clone()));
         }
         let (sender, turn) = oneshot::channel();
         round.waiting.push_back((cost, sender));
         Some(turn)
     }
 
-    async fn run_rounds(self) {
+    async fn run_rounds(self, runtime: Runtime) {
         loop {
-            tokio::task::yield_now().await;
+            runtime.yield_now().await;
             let mut round = lock(&self.0);
             round.spent = 0;
             while round.spent < ROUND_BYTES {

@@ -83,7 +83,6 @@ impl<C: SimulatedCore> Simulation<C> {
         }
         // A broken connection does not show whether the request took effect.
         let response = Response::Unknown("the connection broke".into());
-        self.etcd_call_hears(ticket, &response);
         let _ = self.client_hears(ticket, response);
     }
 

@@ -104,6 +104,7 @@ kinds! {
     MembersLost "lost ends with a change of the members",
     SeveralDamaged "nodes damaged while another one is",
     MajorityDamaged "runs with damage beyond a minority",
+    ReadDenied "reads and watches denied to a user",
     CallRefused "greedy calls refused for lack of room",
     WatchOverflowed "queues of watches that overflow",
 }

@@ -1,90 +1,80 @@
 //! Events of the simulated clients of etcd's API.
 
 use std::rc::Rc;
-use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
 
 use crate::SimulatedCore;
 use crate::etcd_api::client::{EtcdClient, Observer, OpenCall, OpenStream, Purpose};
-use crate::etcd_api::server::{ReplicaRequest, Server};
+use crate::etcd_api::server::Server;
+use crate::etcd_api::stream::ClientStream;
 use crate::greed::admit_modest;
-use crate::node::Node;
-use crate::properties::{PropertyResult, PropertyViolation};
+use crate::properties::{PropertyResult, refusals};
 use crate::simulation::{ScheduledEvent, Simulation};
 use kvraft_etcd_client::tap::may_take_effect;
 use kvraft_grpc::direct::Status;
-use kvraft_kv::{Command, SessionId, SessionStamp};
-use kvraft_protocol::{Request, Response};
-use kvraft_requests::{Call, CallRecorder, StreamPlan, WATCH, progress_request};
-use kvraft_types::{LogIndex, RequestId};
+use kvraft_requests::{CallRecorder, StreamPlan, WATCH, progress_request};
 
-/// Time after which a client looks again at a node that is down or paused.
+/// Time after which a client looks again at a node that is down.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 
-/// Probabilities, before each call, that a client closes its stream, and that its node sends the
-/// periodic notifications.
+/// Probability, before each call, that a client closes its stream.
 const CLOSE_CHANCE: f64 = 0.02;
-const TICK_CHANCE: f64 = 0.1;
+
+/// Time that a slow client takes for each write to its stream.
+const SLOW_READING: Duration = Duration::from_millis(300);
 
 impl<C: SimulatedCore> Simulation<C> {
     pub(crate) fn etcd_client_acts(&mut self, index: usize) -> PropertyResult {
         let Some(mut client) = self.etcd.clients.remove(&index) else { return Ok(()) };
-        let mut asked = Vec::new();
         if client.due.take_if(|due| *due <= self.now).is_some() {
+            let was_idle = client.calls.is_empty();
+            for call in std::mem::take(&mut client.calls) {
+                self.continue_call(&mut client, call)?;
+            }
             if client.greed.is_some() {
                 self.greedy_client_acts(&mut client)?;
-            } else if client.calls.is_empty() {
+            } else if client.reading.is_some() {
+                self.reader_acts(&mut client)?;
+            } else if was_idle {
                 self.begin_call(&mut client)?;
             }
-            for call in std::mem::take(&mut client.calls) {
-                asked.extend(self.continue_call(&mut client, call));
-            }
+            let deadlines = client.calls.iter().map(|call| call.deadline);
+            client.due = deadlines.chain(client.due).min();
             if let Some(due) = client.due {
                 self.enqueue(due, ScheduledEvent::Client { client: index });
             }
+            (0..self.nodes.len()).for_each(|node| self.arrange_threads(node));
         }
-        // The replica may answer at once, so the client must be back in its place.
         self.etcd.clients.insert(index, client);
-        for (node, ticket, asked) in asked {
-            self.ask(node, ticket, asked.request, asked.timeout)?;
-        }
         Ok(())
     }
 
-    /// Passes a replica's response to the service that waits for it, if any does.
-    pub(crate) fn etcd_call_hears(&mut self, ticket: RequestId, response: &Response) {
-        for client in self.etcd.clients.values_mut() {
-            let is_awaited = |(awaited, _): &mut (RequestId, _)| *awaited == ticket;
-            let found = client.calls.iter_mut().find_map(|call| call.awaited.take_if(is_awaited));
-            if let Some((_, slot)) = found {
-                slot.set(Some(response.clone()));
-                client.due = Some(self.now);
-                let event = ScheduledEvent::Client { client: client.index };
-                return self.enqueue(self.now, event);
-            }
+    pub(crate) fn wake_etcd_client(&mut self, index: usize) {
+        if let Some(client) = self.etcd.clients.get_mut(&index)
+            && client.due.replace(self.now) != Some(self.now)
+        {
+            self.enqueue(self.now, ScheduledEvent::Client { client: index });
         }
     }
 
     /// Picks a random node. A client of etcd's API believes its node, so it avoids liars.
     pub(crate) fn connect(&mut self, client: &mut EtcdClient) -> Option<Rc<Server>> {
         let node = &self.nodes[client.random.below(self.nodes.len() as u64) as usize];
-        self.etcd.connect(node).filter(|_| !self.properties.liars.contains(&node.id))
+        if self.properties.liars.contains(&node.id) { None } else { self.etcd.connect(node) }
     }
 
-    fn observer(&mut self, client: usize, server: &Server) -> (&Node<C>, Observer<'_>) {
-        let node = &self.nodes[server.node];
-        let observer = Observer {
+    fn observer(&mut self, client: usize, server: &Server) -> Observer<'_> {
+        Observer {
             now: self.now,
             client,
-            node: node.id,
+            node: self.nodes[server.node].id,
             transcript: &mut self.clients.transcript,
             generator: &mut self.etcd.generator,
             coverage: &mut self.coverage,
             trace: &mut self.story,
-        };
-        (node, observer)
+        }
     }
 
     fn begin_call(&mut self, client: &mut EtcdClient) -> PropertyResult {
@@ -96,106 +86,95 @@ impl<C: SimulatedCore> Simulation<C> {
             return Ok(());
         };
         self.use_stream(client)?;
-        let Call { method, message, .. } = self.etcd.generator.next_call();
-        let mut recorder = CallRecorder::new(method);
-        recorder.request(&message, &mut self.observer(client.index, &server).1);
-        let admitted = admit_modest(&server, method, client.plan.timeout)?;
-        let purpose = Purpose::Recorded(Box::new(recorder));
-        client.begin(self.now, server, admitted, (method, message.into()), purpose);
+        let call = self.etcd.generator.next_call();
+        let mut recorder = Box::new(CallRecorder::new(call.method));
+        recorder.request(&call.message, &mut self.observer(client.index, &server));
+        let admitted = admit_modest(&server, None, call.method, client.plan.timeout)?;
+        let state = self.nodes[server.node].replica.as_ref().and_then(|replica| replica.state());
+        let version = state.map_or(0, |state| state.version());
+        let message = call.message.clone().into();
+        client.begin(
+            self.now,
+            server,
+            admitted,
+            message,
+            Purpose::Recorded { recorder, call, version },
+        );
         Ok(())
     }
 
-    /// Runs a client's call on its node. Returns the request that it makes to the replica, with the
-    /// node's index.
-    fn continue_call(
-        &mut self,
-        client: &mut EtcdClient,
-        mut call: OpenCall,
-    ) -> Option<(usize, RequestId, ReplicaRequest)> {
-        let server = call.server.clone();
-        let node = &self.nodes[server.node];
-        let polled = if self.now >= call.deadline {
-            Poll::Ready(Err(Status::deadline_exceeded("no answer")))
-        } else if node.paused > 0 || call.awaited.is_some() {
-            Poll::Pending
-        } else {
-            let poll = || call.task.as_mut().poll(&mut Context::from_waker(Waker::noop()));
-            let broken = || Poll::Ready(Err(Status::unavailable("the connection broke")));
-            server.run(node, poll).unwrap_or_else(broken)
-        };
-        if let Poll::Ready(result) = polled {
-            self.end_call(client, call, result);
-            return None;
-        }
-        let asked = server.take_request().map(|mut asked| {
-            let ticket = self.clients.next_request_id(client.index);
-            call.awaited = Some((ticket, asked.response.clone()));
-            if C::FAULT_MODEL.capabilities().signatures {
-                add_session(&mut asked.request, client.index, call.number);
+    /// Ends a call that has a result, has timed out or has lost its node.
+    fn continue_call(&mut self, client: &mut EtcdClient, call: OpenCall) -> PropertyResult {
+        let result = match call.result.take() {
+            Some(result) => result,
+            None if !call.server.runs_on(&self.nodes[call.server.node]) => {
+                Err(Status::unavailable("the connection broke"))
             }
-            (server.node, ticket, asked)
-        });
-        client.wake_by(if call.awaited.is_some() { call.deadline } else { self.now + RETRY_DELAY });
-        client.calls.push(call);
-        asked
+            None if self.now >= call.deadline => Err(Status::deadline_exceeded("no answer")),
+            None => {
+                client.calls.push(call);
+                return Ok(());
+            }
+        };
+        self.end_call(client, call, result)
     }
 
-    fn end_call(&mut self, client: &mut EtcdClient, call: OpenCall, result: Result<Bytes, Status>) {
-        let Purpose::Recorded(mut recorder) = call.purpose else {
-            return client.greed.iter_mut().for_each(|greed| greed.end_call(&call, &result));
-        };
-        let (_, observer) = &mut self.observer(client.index, &call.server);
-        match result {
-            Ok(response) => recorder.response(&response, observer),
-            Err(status) => {
-                recorder.failure(status.message().to_owned(), may_take_effect(&status), observer)
+    fn end_call(
+        &mut self,
+        client: &mut EtcdClient,
+        open: OpenCall,
+        result: Result<Bytes, Status>,
+    ) -> PropertyResult {
+        refusals::check_lack_of_room(open.has_written.get(), &result)?;
+        match open.purpose {
+            Purpose::Recorded { mut recorder, call, version } => {
+                refusals::check_size(&open.server.budget.limits, version, &call, &result)?;
+                let observer = &mut self.observer(client.index, &open.server);
+                match result {
+                    Ok(response) => recorder.response(&response, observer),
+                    Err(status) => {
+                        let may_take_effect = may_take_effect(&status);
+                        recorder.failure(status.message().to_owned(), may_take_effect, observer);
+                    }
+                }
+                let pause = client.random.duration(client.plan.pause.clone());
+                client.wake_by(self.now + pause);
+            }
+            Purpose::Checked(read) => return self.check_read(&open.server, &read, result),
+            Purpose::Unread | Purpose::Probe(_) => {
+                client.greed.iter_mut().for_each(|greed| greed.end_call(&open, &result));
             }
         }
-        let pause = client.random.duration(client.plan.pause.clone());
-        client.wake_by(self.now + pause);
+        Ok(())
     }
 
     /// Opens a stream, or sends and reads on it. A stream stays with its node, even a cut-off one.
     fn use_stream(&mut self, client: &mut EtcdClient) -> PropertyResult {
-        let kept = client.stream.take().filter(|_| !client.random.chance(CLOSE_CHANCE));
-        let is_new = kept.is_none();
-        let open = if is_new { self.open_stream(client)? } else { kept };
-        let Some(mut open) = open else { return Ok(()) };
-        let server = open.server.clone();
-        let (node, observer) = &mut self.observer(client.index, &server);
-        let random = &mut client.random;
-        let exchange = || {
-            let mut must_send = is_new;
-            while std::mem::take(&mut must_send) || random.chance(open.sends) {
-                let request = observer.generator.next_watch_request(&mut open.plan);
-                open.send(request, observer)?;
+        if let Some(mut open) = client.stream.take() {
+            let server = open.stream.server.clone();
+            let has_ended = open.stream.is_closed() || !server.runs_on(&self.nodes[server.node]);
+            let observer = &mut self.observer(client.index, &server);
+            open.record_messages(observer);
+            if !has_ended && !client.random.chance(CLOSE_CHANCE) {
+                while client.random.chance(open.sends) {
+                    open.send_next(observer);
+                }
+                client.stream = Some(open);
+                return Ok(());
             }
-            if random.chance(TICK_CHANCE) {
-                open.stream.tick();
-            }
-            if random.chance(open.reads) { open.read_all(observer) } else { Ok(()) }
-        };
-        if node.paused > 0 || matches!(server.run(node, exchange), Some(Ok(()))) {
-            client.stream = Some(open);
         }
-        Ok(())
-    }
-
-    fn open_stream(
-        &mut self,
-        client: &mut EtcdClient,
-    ) -> Result<Option<OpenStream>, PropertyViolation> {
-        let Some(server) = self.connect(client) else { return Ok(None) };
-        let admitted = admit_modest(&server, WATCH, client.plan.timeout)?;
-        let stream = server.run(&self.nodes[server.node], || admitted.watch());
-        Ok(stream.map(|stream| OpenStream {
-            stream,
-            server,
+        let Some(server) = self.connect(client) else { return Ok(()) };
+        let admitted = admit_modest(&server, None, WATCH, client.plan.timeout)?;
+        let pause = if client.random.chance(0.3) { SLOW_READING } else { Duration::ZERO };
+        let mut open = OpenStream {
+            stream: ClientStream::open(server.clone(), admitted, pause),
             recorder: CallRecorder::new(WATCH),
             plan: StreamPlan::default(),
             sends: [0.05, 0.3][client.random.below(2) as usize],
-            reads: [1.0, 1.0, 0.1][client.random.below(3) as usize],
-        }))
+        };
+        open.send_next(&mut self.observer(client.index, &server));
+        client.stream = Some(open);
+        Ok(())
     }
 
     /// Checks that all leases expire once their clients have stopped.
@@ -211,30 +190,30 @@ impl<C: SimulatedCore> Simulation<C> {
         })
     }
 
-    /// Reads each stream to its end. The last notification shows the model any missing events.
-    pub(crate) fn finish_watches(&mut self) {
-        let clients = self.etcd.clients.values_mut();
-        let streams = Vec::from_iter(clients.filter_map(|it| Some((it.index, it.stream.take()?))));
-        for (client, mut open) in streams {
-            let server = open.server.clone();
-            let (node, observer) = &mut self.observer(client, &server);
-            server
-                .run(node, || open.send(progress_request(), observer).and(open.read_all(observer)));
+    /// Reads each stream to its end, and closes it. A last notification shows the model any missing
+    /// events.
+    pub(crate) fn finish_watches(&mut self) -> PropertyResult {
+        if self.etcd.servers.is_empty() {
+            return Ok(());
         }
-    }
-}
-
-/// Puts a write into a session, as a real node of a Byzantine cluster does for these clients.
-fn add_session(request: &mut Request, client: usize, number: u64) {
-    if let Request::Write { command } = request
-        && let Ok(Command { operation, .. }) = Command::decode(command)
-    {
-        let stamp = SessionStamp {
-            id: SessionId(1 + client as u128),
-            sequence: number,
-            acknowledged: number - 1,
-            opened_at: LogIndex(0),
-        };
-        *command = Command { session: Some(stamp), operation }.encode();
+        let mut streams = Vec::new();
+        let mut readings = Vec::new();
+        for client in self.etcd.clients.values_mut() {
+            streams.extend(client.stream.take().map(|open| (client.index, open)));
+            readings.extend(client.reading.take());
+        }
+        streams.iter().for_each(|(_, open)| open.stream.read_without_pause());
+        self.await_idle_threads(SLOW_READING * 2)?;
+        readings.into_iter().try_for_each(|mut reading| self.check_key_watches(&mut reading))?;
+        for (client, open) in &mut streams {
+            let observer = &mut self.observer(*client, &open.stream.server);
+            open.record_messages(observer);
+            open.send(progress_request(), observer);
+        }
+        self.await_idle_threads(Duration::ZERO)?;
+        for (client, mut open) in streams {
+            open.record_messages(&mut self.observer(client, &open.stream.server.clone()));
+        }
+        self.await_idle_threads(Duration::ZERO)
     }
 }

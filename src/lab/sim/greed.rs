@@ -12,6 +12,7 @@ use crate::SimulatedCore;
 use crate::coverage::CoverageEvent;
 use crate::etcd_api::client::{EtcdClient, Greed, Harmless, Hoard, Probe, Purpose};
 use crate::etcd_api::server::Server;
+use crate::etcd_api::stream::ClientStream;
 use crate::properties::{PropertyResult, PropertyViolation, Rule};
 use crate::simulation::{ScheduledEvent, Simulation};
 use kvraft_grpc::direct::DirectCall;
@@ -29,6 +30,9 @@ static RULE: Rule = Rule {
 
 /// Time after which a node whose budget is tight disconnects a client that does not read.
 const STALL_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Pause of a client that does not read its stream.
+const NEVER: Duration = Duration::from_secs(86_400);
 
 /// Probability that the client closes its connection to a node before a burst there.
 const LEAVE_CHANCE: f64 = 0.3;
@@ -70,10 +74,11 @@ fn violation(server: &Server, what: String) -> PropertyViolation {
 /// Admits the only call of a connection, which a node must never refuse.
 pub(crate) fn admit_modest(
     server: &Server,
-    method: &str,
+    user: Option<&str>,
+    method: &'static str,
     timeout: Duration,
 ) -> Result<DirectCall, PropertyViolation> {
-    let admitted = server.connect().admit(method, timeout);
+    let admitted = server.connect(user).admit(method, timeout);
     admitted.map_err(|_| violation(server, format!("refuses a modest client's {method}")))
 }
 
@@ -105,14 +110,14 @@ impl<C: SimulatedCore> Simulation<C> {
         }
         for probe in greed.probes.extract_if(.., |_| is_time) {
             let node = &self.nodes[probe.node];
-            // A node that has left the cluster serves nobody.
-            if node.removed {
+            // A learner, and a node that has left the cluster, serve nobody.
+            if node.removed || node.replica.as_ref().is_some_and(|replica| replica.is_learner()) {
                 continue;
             }
             let Some(server) = self.etcd.connect(node) else { continue };
             let (method, message) = probe.request.encode();
-            let admitted = admit_modest(&server, method, PROBE_TIMEOUT)?;
-            client.begin(self.now, server, admitted, (method, message), Purpose::Probe(probe));
+            let admitted = admit_modest(&server, None, method, PROBE_TIMEOUT)?;
+            client.begin(self.now, server, admitted, message, Purpose::Probe(probe));
         }
         if wants_more {
             client.wake_by(greed.next_burst);
@@ -135,7 +140,7 @@ impl<C: SimulatedCore> Simulation<C> {
         self.story.record(self.now, || format!("a greedy client asks {}: {burst:?}", node.id));
         let hoard = greed.hoards.entry(server.node).or_insert_with(|| Hoard {
             server: server.clone(),
-            connection: server.connect(),
+            connection: server.connect(None),
             since: self.now,
             calls: Vec::new(),
             streams: Vec::new(),
@@ -152,16 +157,14 @@ impl<C: SimulatedCore> Simulation<C> {
             };
             match burst {
                 Burst::Watches => {
-                    let mut open = || {
-                        let mut stream = admitted.clone().watch();
-                        stream.send(watch_all().into()).map(|()| hoard.streams.push(stream))
-                    };
-                    server.run(node, &mut open);
+                    let stream = ClientStream::open(server.clone(), admitted, NEVER);
+                    stream.send(watch_all());
+                    hoard.streams.push(stream);
                 }
                 Burst::Working(request) => {
                     let server = server.clone();
-                    let call = request.encode();
-                    client.begin(self.now, server, admitted, call, Purpose::Unread);
+                    let (_, message) = request.encode();
+                    client.begin(self.now, server, admitted, message, Purpose::Unread);
                 }
                 Burst::Idle(_) => hoard.calls.push((admitted, 0)),
             }
@@ -215,7 +218,7 @@ impl<C: SimulatedCore> Simulation<C> {
     pub(crate) fn check_all_is_free(&self) -> PropertyResult {
         for server in self.etcd.servers.values() {
             let bytes = server.budget.used();
-            let watches = server.hub().figures().watches;
+            let watches = server.own.hub.figures().watches;
             if bytes > 0 || watches > 0 {
                 let what = format!("holds {bytes} bytes and {watches} watches for nobody");
                 return Err(violation(server, what));

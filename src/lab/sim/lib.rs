@@ -23,15 +23,16 @@
 //! [`fault_patterns`] (fault sequences that chance would not produce), [`simulation`] (event loop),
 //! [`faults`], [`clients`], [`properties`] (invariants), [`liveness`] (liveness once the faults
 //! end), `damage_limit` (promises to damaged clusters), `slowness` (liveness on slow links and
-//! disks), `greed` (overload), [`trace_logs`] (logs in the trace),
+//! disks), `greed` (overload), `readers` (client threads), [`server_settings`],
+//! [`trace_logs`] (logs in the trace),
 //! [`saved_run`] (runs in files). The [`scenario_runner`] runs [scenarios](kvraft_scenario) written
 //! by users, and a [`script`] lets a test drive a run.
 //! Some seeds have [`users`] with different rights, and some standalone [`hosts`]. Everything that
 //! depends on the consensus core is behind [`SimulatedCore`], for [`raft`] and [`simplex`].
 //!
 //! # Caveats
-//! The simulator finds only what it can produce. It does not cover races between threads (the
-//! simulated code has only one), the real disk and sockets (they have tests of their own), and
+//! The simulator finds only what it can produce. It does not cover races inside one step of a
+//! thread's task, the real disk and sockets (they have tests of their own), and
 //! faults that are missing from [`schedule::SimFault`].
 
 mod addresses;
@@ -59,6 +60,7 @@ pub mod node;
 pub mod node_step;
 pub mod properties;
 pub mod raft;
+mod readers;
 mod response;
 pub mod saved_run;
 pub mod scenario_runner;
@@ -66,6 +68,7 @@ pub mod scenario_state;
 pub mod schedule;
 pub mod script;
 pub mod serde_time;
+pub mod server_settings;
 pub mod shrink;
 mod sick_minority;
 pub mod simplex;
@@ -73,6 +76,7 @@ pub mod simulation;
 mod slowness;
 pub mod snapshot_fault;
 pub mod swarm;
+mod thread_step;
 pub mod trace;
 pub mod trace_logs;
 mod transcript;

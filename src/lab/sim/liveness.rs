@@ -86,7 +86,7 @@ impl<C: SimulatedCore> Simulation<C> {
         self.check_overload(&self.live_members())?;
         self.await_end_of_leases()?;
         self.run_until("all replicas are equal", |simulation| simulation.are_equal())?;
-        self.finish_watches();
+        self.finish_watches()?;
         self.check_all_is_free()?;
         self.check_sick_minority()?;
         self.check_slowness()

@@ -11,7 +11,7 @@ use super::addresses::KnownAddresses;
 use super::schedule::{CrashLoss, RunSettings};
 use super::script::{Script, ScriptEvent};
 use kvraft_chaos::SkewedClock;
-use kvraft_config::retention::Retention;
+use kvraft_config::quota::Quota;
 use kvraft_consensus::{Config, Configuration, Lease, TermAndVote, ToBytes};
 use kvraft_known_bugs::PeerBug;
 use kvraft_kv::StateMachineOptions;
@@ -24,9 +24,6 @@ use kvraft_types::{ClusterId, Instant, LogIndex, NodeId, Random, RequestId, Term
 
 /// Arbitrary cluster id.
 pub const CLUSTER: ClusterId = ClusterId(7);
-
-/// Small, so that every run compacts its history many times.
-const RETENTION: Retention = Retention::Revisions(50);
 
 type OpenedLog = Result<(SegmentLog<MemoryDisk>, Recovered, bool), LogError>;
 
@@ -169,6 +166,8 @@ impl<C: SimulatedCore> Node<C> {
         let origin = Instant(Duration::from_millis(self.random.below(1_000_000)));
         self.clock = SkewedClock::new(now, origin);
         let mut config = Config::new(self.id, self.random.bits());
+        config.election_timeout = setting.server.election_timeout.clone();
+        config.heartbeat_interval = setting.server.heartbeat;
         config.cache_bytes = setting.cache_bytes;
         config.max_message_bytes = setting.max_message_bytes;
         config.max_in_flight_messages = setting.max_in_flight;
@@ -187,7 +186,9 @@ impl<C: SimulatedCore> Node<C> {
             log_reserve: 1 << 10,
             snapshot_log_bytes: setting.snapshot_log_bytes,
             hash_every: setting.hash_every,
-            retention: RETENTION,
+            retention: setting.server.history,
+            quota: setting.server.quota_bytes.map_or_else(Quota::default, Quota::Bytes),
+            keep_log_bytes: setting.server.keep_bytes,
             machine: StateMachineOptions {
                 supports: self.supports,
                 fixed_version: setting.founding_version.max(AUTH_VERSION),
@@ -200,7 +201,9 @@ impl<C: SimulatedCore> Node<C> {
             script.override_options(&mut options);
         }
         let (mut replica, report) = Replica::open(origin, options, self.disk.handle())?;
-        let is_fixed = self.is_old() || setting.bugs.is(PeerBug::FixedTimeouts);
+        let is_fixed = self.is_old()
+            || setting.server.fixed_timeouts
+            || setting.bugs.is(PeerBug::FixedTimeouts);
         if !is_fixed && script.is_none_or(|script| script.adapt_timeouts) {
             replica.adapt_timeouts();
         }

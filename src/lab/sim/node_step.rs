@@ -157,6 +157,7 @@ impl<C: SimulatedCore> Simulation<C> {
         self.properties.follows(id);
         self.coverage.count(CoverageEvent::Crash);
         self.story.record(now, || format!("{id} crashes"));
+        self.stop_threads(node_index);
         for ticket in asked {
             self.client_loses(ticket);
         }
@@ -235,7 +236,7 @@ impl<C: SimulatedCore> Simulation<C> {
                 for output in outputs {
                     self.handle_output(node_index, output)?;
                 }
-                self.etcd.deliver_changes(&self.nodes[node_index], &mut self.coverage);
+                self.publish_copy(node_index);
                 self.arrange_disk(node_index);
                 self.arrange_wake(node_index);
                 Ok(())

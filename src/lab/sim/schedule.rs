@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::sim_fault::SimFault;
 use crate::serde_time::{millis, millis_range};
+use crate::server_settings::ServerSettings;
 use crate::snapshot_fault::SnapshotFault;
 use kvraft_chaos::link::Policy;
 use kvraft_known_bugs::EnabledBug;
@@ -86,6 +87,8 @@ pub struct RunSettings {
     /// Lets faults damage so many nodes that the others are no quorum.
     #[serde(default)]
     pub damages_majority: bool,
+    #[serde(default)]
+    pub server: ServerSettings,
     /// Known bug to enable.
     pub bugs: EnabledBug,
     /// Reports a violated rule at once, not only the harm that results from it: see
@@ -129,6 +132,8 @@ pub enum ClientApi {
     Etcd,
     /// etcd's API, with calls that exceed the nodes' limits. The client's seed draws those limits.
     GreedyEtcd,
+    /// etcd's API, for bursts of reads and for watches of single keys.
+    Reader,
 }
 
 /// Factor by which simulated values, and so the limits on sizes, are smaller than real ones.
@@ -211,9 +216,11 @@ impl Schedule {
     /// Returns the limits of the nodes. Those of the log are in [`RunSettings`].
     pub(crate) fn limits(&self) -> Limits {
         let greedy = self.clients.iter().find(|plan| plan.api == ClientApi::GreedyEtcd);
-        let Some(greedy) = greedy else { return Limits::DEFAULT };
-        let drawn = Limits::draw(&mut Random::from_seed(greedy.seed)).scaled_down(SIZE_DIVISOR);
-        Limits { max_request_bytes: Limits::DEFAULT.max_request_bytes, ..drawn }
+        let drawn = greedy.map_or(Limits::DEFAULT, |greedy| {
+            Limits::draw(&mut Random::from_seed(greedy.seed)).scaled_down(SIZE_DIVISOR)
+        });
+        let ServerSettings { max_txn_ops, max_request_bytes, .. } = self.setting.server;
+        Limits { max_txn_ops, max_request_bytes, ..drawn }
     }
 
     /// Checks that the schedule can be run, because one [read from a file](super::saved_run) may
@@ -237,6 +244,7 @@ impl Schedule {
         within("keys", keys, 1..=1_000_000)?;
         within("value_bytes", self.setting.value_bytes as u64, 0..=segment_bytes / 8)?;
         within("snapshot_chunk_bytes", snapshot_chunk_bytes, 1..=64 << 20)?;
+        self.setting.server.validate()?;
         let policy = |policy: &Policy| policy.validate().map_err(|error| error.to_string());
         policy(&self.setting.network)?;
         self.faults.iter().try_for_each(|fault| match &fault.what {

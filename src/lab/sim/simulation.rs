@@ -54,6 +54,10 @@ pub enum ScheduledEvent {
     Client {
         client: usize,
     },
+    /// The threads of a node run their tasks.
+    Threads {
+        node: usize,
+    },
     /// A client's request times out.
     Patience {
         client: usize,
@@ -247,6 +251,7 @@ impl<C: SimulatedCore> Simulation<C> {
                 None => Ok(()),
             },
             ScheduledEvent::Client { client } => self.client_acts(client),
+            ScheduledEvent::Threads { node } => self.run_threads(node),
             ScheduledEvent::Patience { client, ticket } => self.client_gives_up(client, ticket),
             ScheduledEvent::FaultBegins { fault } => self.fault_begins(fault),
             ScheduledEvent::FaultEnds { fault } => self.fault_ends(fault),

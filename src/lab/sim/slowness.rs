@@ -119,6 +119,7 @@ impl<C: SimulatedCore> Simulation<C> {
             && bugs.contains(&setting.bugs)
             && self.properties.liars.is_empty()
             && !has_old_program
+            && !setting.server.fixed_timeouts
     }
 
     fn slow_down(&mut self, Slowness { delay, jitter, disk }: Slowness) {

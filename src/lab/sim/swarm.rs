@@ -24,6 +24,7 @@ use super::fault_combinations::{
 };
 use super::fault_patterns::FaultPattern;
 use super::schedule::{ClientApi, ClientPlan, Fault, FaultTrigger, RunSettings, Schedule};
+use super::server_settings::ServerSettings;
 use kvraft_chaos::link::{Distribution, Policy};
 use kvraft_known_bugs::EnabledBug;
 use kvraft_scenario::Scenario;
@@ -166,6 +167,10 @@ pub fn schedule(seed: u64, options: &SimulationOptions) -> Schedule {
         None => faults(random, options, nodes, &kinds),
     };
     let clients = clients(random, options);
+    let is_unbiased = options.faults && options.bias == Bias::default();
+    // The search for a known bug needs no variety beyond that of its plan.
+    let is_varied =
+        is_unbiased && options.bugs == EnabledBug::none() && !HOST_SEEDS.contains(&seed);
     let duration = options.duration;
     let mut schedule = Schedule {
         seed,
@@ -175,11 +180,12 @@ pub fn schedule(seed: u64, options: &SimulationOptions) -> Schedule {
         setting,
         faults,
         clients,
-        users: USER_SEEDS.contains(&seed),
+        users: USER_SEEDS.contains(&seed)
+            || is_varied && seed % USERS_INTERVAL == USERS_INTERVAL - 1,
         hosts: HOST_SEEDS.contains(&seed),
         scenario: None,
     };
-    if options.faults && options.bias == Bias::default() {
+    if is_unbiased {
         combine(random, &mut schedule);
     } else if options.bias.snapshots && options.bias.kinds.contains(&FaultCategory::Rot) {
         schedule.faults.retain(|fault| !fault.what.damages_file());
@@ -193,7 +199,6 @@ pub fn schedule(seed: u64, options: &SimulationOptions) -> Schedule {
     if has_etcd_clients {
         schedule.clients.extend([(); ETCD_CLIENTS].map(|()| etcd_client(random)));
     }
-    let is_unbiased = options.faults && options.bias == Bias::default();
     if is_unbiased && random.chance(0.25) || options.bias.kinds == [FaultCategory::Rot] {
         lose_ends(random, &mut schedule);
     }
@@ -218,7 +223,20 @@ pub fn schedule(seed: u64, options: &SimulationOptions) -> Schedule {
     if is_unbiased && nodes > 1 && random.chance(0.35) || options.bias.several_damaged {
         damage_several(random, &mut schedule);
     }
+    if is_varied {
+        let value_bytes = schedule.setting.value_bytes;
+        schedule.setting.server = ServerSettings::draw(random, value_bytes, schedule.users);
+        schedule.clients.push(reader(random, options.duration));
+    }
     schedule
+}
+
+/// One ordinary seed in this many has users too.
+const USERS_INTERVAL: u64 = 10;
+
+fn reader(random: &mut Random, duration: Duration) -> ClientPlan {
+    let pause = ms(0)..duration / 16;
+    ClientPlan { api: ClientApi::Reader, pause, stale: 0.3, ..etcd_client(random) }
 }
 
 /// Number of clients of etcd's API in a run.
@@ -334,6 +352,7 @@ fn setting(random: &mut Random, options: &SimulationOptions) -> RunSettings {
         founding_version: kvraft_kv::version::LATEST_VERSION,
         lying_disks: options.lying_disks,
         damages_majority: false,
+        server: ServerSettings::default(),
         bugs: options.bugs,
         strict: options.bugs == EnabledBug::none() && !options.lying_disks,
     }

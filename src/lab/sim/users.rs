@@ -1,8 +1,9 @@
 //! Runs with users: the clients write with different rights, while root keeps changing them.
 //!
 //! The schedule selects this workload, so these runs are replayed, shrunk and saved like any
-//! other. The [model](super::properties::access_control) judges each entry on each replica. Reads,
-//! passwords and the expiry of tokens belong to a node, not to its replica, and are not simulated.
+//! other. The [model](super::properties::access_control) judges each entry on each replica. The
+//! `readers` read and watch through etcd's API. Passwords and the expiry of tokens need the
+//! machine's clock, and are not simulated.
 
 use bytes::Bytes;
 
@@ -17,7 +18,7 @@ use kvraft_protocol::{RefusalReason, Request, Response};
 use kvraft_types::{NodeId, Random};
 
 /// Users other than root. A role of the same name exists for each.
-const TENANTS: [&str; 2] = ["alice", "bob"];
+pub(crate) const TENANTS: [&str; 2] = ["alice", "bob"];
 const KEYS: u64 = 3;
 /// Number of changes that create the users and roles, and enable authentication.
 const SETUP_STEPS: u64 = 7;
@@ -91,7 +92,7 @@ fn write(random: &mut Random) -> Operation {
     }
 }
 
-fn any_key(random: &mut Random) -> Bytes {
+pub(crate) fn any_key(random: &mut Random) -> Bytes {
     format!("k{}", random.below(KEYS)).into()
 }
 

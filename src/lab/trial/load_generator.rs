@@ -276,6 +276,7 @@ fn generator_options(
         compaction_interval: (options.compaction == Compaction::Allowed)
             .then_some(COMPACTION_INTERVAL),
         padding: PADDING,
+        max_txn_ops: None,
         large_bytes: MAX_LARGE_BYTES.min(options.room.unwrap_or(u64::MAX) / LARGE_VALUES_DIVISOR),
     }
 }

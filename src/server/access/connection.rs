@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::{AccessControl, AccessError, LocalReplica, ThreadAccess};
+use super::{AccessControl, AccessError, LocalReplica};
 use kvraft_kv::StateMachine;
 use kvraft_kv::auth::{Caller, Receipt};
 use kvraft_net::local_users::OtherUser;
@@ -17,7 +17,6 @@ use kvraft_types::LogIndex;
 /// Access control of one connection.
 pub struct ConnectionAccess {
     pub(super) control: Arc<AccessControl>,
-    thread: Rc<ThreadAccess>,
     pub(super) replica: Box<dyn LocalReplica>,
     /// Protocol and address, for the audit log.
     pub(super) api: &'static str,
@@ -30,26 +29,35 @@ pub struct ConnectionAccess {
 
 impl ConnectionAccess {
     pub fn new(
-        thread: Rc<ThreadAccess>,
+        control: Arc<AccessControl>,
         replica: impl LocalReplica + 'static,
         api: &'static str,
         remote: Remote,
     ) -> Rc<ConnectionAccess> {
         let user = remote.certificate.and_then(|certificate| certificate.user.clone());
-        let default_caller =
-            Arc::new(user.map_or(Caller::Anonymous, |user| Caller::Certificate { user }));
-        let (replica, address) = (Box::new(replica), remote.address);
-        let control = Arc::clone(&thread.control);
-        let other_user = remote.plain.and_then(|ends| control.local_users.check_client(ends).err());
         Rc::new(ConnectionAccess {
-            control,
-            thread,
-            replica,
-            api,
-            address,
-            default_caller,
-            other_user,
+            other_user: remote.plain.and_then(|ends| control.local_users.check_client(ends).err()),
+            address: remote.address,
+            ..ConnectionAccess::of_user(control, replica, api, user)
         })
+    }
+
+    /// Returns the access of a connection whose certificate names `user`.
+    pub fn of_user(
+        control: Arc<AccessControl>,
+        replica: impl LocalReplica + 'static,
+        api: &'static str,
+        user: Option<String>,
+    ) -> ConnectionAccess {
+        let caller = user.map_or(Caller::Anonymous, |user| Caller::Certificate { user });
+        ConnectionAccess {
+            control,
+            replica: Box::new(replica),
+            api,
+            address: String::new(),
+            default_caller: Arc::new(caller),
+            other_user: None,
+        }
     }
 
     /// Refuses another user of the machine, unless the local state has authentication enabled.
@@ -74,7 +82,7 @@ impl ConnectionAccess {
 
     /// True once the replica has caught up after its start.
     pub fn may_serve(&self) -> bool {
-        (self.thread.may_serve)()
+        self.replica.may_serve()
     }
 
     /// Waits until the node [may serve](Self::may_serve).

@@ -64,6 +64,9 @@ pub trait LocalReplica {
     /// Waits until the local state contains every write that was acknowledged before this call.
     fn catch_up(&self, timeout: Duration) -> LocalBoxFuture<'static, Result<(), Response>>;
 
+    /// False until the state that this thread sees has caught up after the node's start.
+    fn may_serve(&self) -> bool;
+
     /// Calls `look` with the current state, unless the node is repairing its log.
     fn inspect(&self, look: &mut dyn FnMut(&StateMachine));
 }
@@ -126,19 +129,6 @@ impl AccessCounters {
         };
         self.refusals[reason].fetch_add(1, Ordering::Relaxed);
         true
-    }
-}
-
-/// Access control as one thread of a node uses it.
-pub struct ThreadAccess {
-    pub control: Arc<AccessControl>,
-    /// Returns false until the state that this thread sees has caught up after the node's start.
-    pub may_serve: Box<dyn Fn() -> bool>,
-}
-
-impl Default for ThreadAccess {
-    fn default() -> ThreadAccess {
-        ThreadAccess { control: Arc::default(), may_serve: Box::new(|| true) }
     }
 }
 

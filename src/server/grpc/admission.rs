@@ -73,15 +73,15 @@ impl AdmissionControl {
     pub fn new(budget: Arc<MemoryBudget>) -> Arc<AdmissionControl> {
         Arc::new(AdmissionControl {
             threads: Arc::new(Semaphore::new(THREADS)),
+            pacer: Pacer::on(&budget.runtime),
             budget,
-            pacer: Pacer::default(),
             is_stopping: watch::Sender::new(false),
         })
     }
 
     /// Returns a control with the same limits, and with the pacer of another thread.
     pub fn for_another_thread(&self) -> Arc<AdmissionControl> {
-        Arc::new(AdmissionControl { pacer: Pacer::default(), ..self.clone() })
+        Arc::new(AdmissionControl { pacer: Pacer::on(&self.budget.runtime), ..self.clone() })
     }
 
     /// Returns the number of connections that together take twice the budget. There is room for

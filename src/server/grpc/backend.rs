@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{LocalBoxFuture, ready};
+use futures::future::LocalBoxFuture;
 use futures::{FutureExt, TryFutureExt};
 
 use super::watch::hub::Hub;
@@ -16,7 +16,8 @@ use kvraft_protocol::{AdminRequest, AdminResult, Consistency, Request, Response}
 use kvraft_replica::ReplicaStatus;
 use kvraft_types::{ClusterId, LeaseId, NodeId, Revision, Term};
 
-/// Node, as seen by the services.
+/// Node, as seen by the services: a [`CopyBackend`](crate::copy_backend::CopyBackend), except in
+/// their tests.
 pub trait Backend {
     /// Sends a request to the replica. Returns its response, or a timeout error after `timeout`.
     fn ask(&self, request: Request, timeout: Duration) -> LocalBoxFuture<'static, Response>;
@@ -32,8 +33,8 @@ pub trait Backend {
         timeout: Duration,
     ) -> LocalBoxFuture<'static, Result<Option<Answer>, Response>>;
 
-    /// Returns the full status. Expensive: not for every call.
-    fn status(&self) -> ReplicaStatus;
+    /// Asks the replica for its full status. Expensive: not for every call.
+    fn status(&self) -> LocalBoxFuture<'static, ReplicaStatus>;
 
     /// Executes an admin request on this replica. It is not forwarded to other nodes.
     fn order(&self, order: AdminRequest, timeout: Duration)
@@ -41,12 +42,17 @@ pub trait Backend {
 
     /// Returns a copy of the local state, which costs next to nothing, or `None` while the log is
     /// being repaired.
-    fn state(&self) -> Option<StateMachine>;
+    fn state(&self) -> Option<StateMachine> {
+        let mut copy = None;
+        self.inspect(&mut |state| copy = Some(state.clone()));
+        copy
+    }
 
     /// Calls `look` with the local state, unless the log is being repaired.
-    fn inspect(&self, look: &mut dyn FnMut(&StateMachine)) {
-        self.state().iter().for_each(look);
-    }
+    fn inspect(&self, look: &mut dyn FnMut(&StateMachine));
+
+    /// False until the local state has caught up after the node's start.
+    fn may_serve(&self) -> bool;
 
     /// True if this member has no vote and is not about to get one.
     fn is_learner(&self) -> bool;
@@ -58,45 +64,26 @@ pub trait Backend {
     fn leader(&self) -> Option<NodeId>;
 
     /// Counts a call about keys that asked for a leader, and was refused because there is none.
-    fn count_refusal_without_leader(&self, _is_read: bool) {}
+    fn count_refusal_without_leader(&self, is_read: bool);
 
     fn term(&self) -> Term;
 
     /// Returns the limit on the data that the cluster stores.
-    fn quota(&self) -> Quota {
-        Quota::default()
-    }
+    fn quota(&self) -> Quota;
 
     /// Returns all leases that this node knows, and the revision of its state. The leader sorts
     /// them by expiry, soonest first; other nodes sort them by ID.
-    fn leases(&self) -> (Revision, Vec<LeaseId>);
+    fn leases(&self) -> LocalBoxFuture<'_, (Revision, Vec<LeaseId>)>;
 
-    /// Same as [`Backend::leases`], for a backend that must ask another thread for their order.
-    fn leases_in_order(&self) -> LocalBoxFuture<'_, (Revision, Vec<LeaseId>)> {
-        ready(self.leases()).boxed_local()
-    }
-
-    /// Brings a backend that answers from a copy up to date. The services call this for each call
-    /// and each request of a stream, so no client misses a change that another has been told of.
-    fn refresh(&self) {}
+    /// Brings the local state up to date. The services call this for each call and each request of
+    /// a stream, so no client misses a change that another has been told of.
+    fn refresh(&self);
 
     fn identity(&self) -> &Identity;
 
     /// Returns the hub, which delivers changes to watching clients and to services that wait for
     /// one.
     fn hub(&self) -> &Rc<Hub>;
-
-    /// Returns the approximate interval between progress notifications on an idle watch that
-    /// requested them.
-    fn progress_interval(&self) -> Duration {
-        self.hub().options().progress
-    }
-
-    /// Returns the node's limit on connections of etcd clients, or `None` to use the server's own
-    /// limit.
-    fn max_connections(&self) -> Option<usize> {
-        None
-    }
 }
 
 /// Backend as access control uses it.
@@ -109,6 +96,10 @@ impl LocalReplica for BackendReplica {
 
     fn catch_up(&self, timeout: Duration) -> LocalBoxFuture<'static, Result<(), Response>> {
         self.0.look(Query::Revision, Consistency::Linearizable, timeout).map_ok(drop).boxed_local()
+    }
+
+    fn may_serve(&self) -> bool {
+        self.0.may_serve()
     }
 
     fn inspect(&self, look: &mut dyn FnMut(&StateMachine)) {

@@ -49,7 +49,7 @@ static TOKEN: HeaderName = HeaderName::from_static("token");
 pub const TIMEOUT: Duration = Duration::from_secs(7);
 
 /// Number of messages of a stream that wait for the client.
-const REPLY_QUEUE_CAPACITY: usize = 4;
+pub const REPLY_QUEUE_CAPACITY: usize = 4;
 
 /// Interval at which a stream that requires a leader checks for one.
 const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(100);

@@ -49,7 +49,8 @@ impl Cluster {
         if request.linearizable {
             self.kv.catch_up(timeout).await?;
         }
-        Ok(pb::MemberListResponse { header: self.header(), members: self.members() })
+        let members = self.members().await;
+        Ok(pb::MemberListResponse { header: self.header(), members })
     }
 
     async fn add(
@@ -92,9 +93,9 @@ impl Cluster {
     ) -> Result<Applied<pb::MemberUpdateResponse>, Status> {
         let node = member_id(request.id)?;
         // As in etcd, a missing member is reported before invalid URLs.
-        if !self.members().iter().any(|member| member.id == node.0) {
+        if !self.members().await.iter().any(|member| member.id == node.0) {
             self.kv.catch_up(timeout).await?;
-            if !self.members().iter().any(|member| member.id == node.0) {
+            if !self.members().await.iter().any(|member| member.id == node.0) {
                 return Err(no_such_member());
             }
         }
@@ -126,7 +127,10 @@ impl Cluster {
             MemberRequest::Remove { node } => Some(node),
             _ => None,
         };
-        let was_member = removed.is_some_and(|node| self.is_member(node));
+        let was_member = match removed {
+            Some(node) => self.is_member(node).await,
+            None => false,
+        };
         match self.kv.access.change_members(change, timeout).await.map_err(denied)? {
             Response::Member(MemberResult::Done { node }) => {
                 let describe = async |node| {
@@ -135,12 +139,12 @@ impl Cluster {
                     if removed != Some(self.backend.identity().node)
                         && let Err(status) = catch_up().await
                         && removed.is_none()
-                        && !self.is_member(node)
+                        && !self.is_member(node).await
                     {
                         // The answer must describe the member.
                         return Err(status.into());
                     }
-                    Ok((node, self.members_without(removed)))
+                    Ok((node, self.members_without(removed).await))
                 };
                 Ok(Applied::new(node).then(describe).await?)
             }
@@ -148,8 +152,8 @@ impl Cluster {
             // The leader may have changed before it answered. IDs are never used again, so the
             // next one knows whether the removal took effect.
             Response::Unknown(_) if was_member => match (catch_up().await, removed) {
-                (Ok(()), Some(node)) if !self.is_member(node) => {
-                    Ok(Applied::new((node, self.members_without(removed))))
+                (Ok(()), Some(node)) if !self.is_member(node).await => {
+                    Ok(Applied::new((node, self.members_without(removed).await)))
                 }
                 _ => Err(status::timed_out()),
             },
@@ -159,19 +163,20 @@ impl Cluster {
     }
 
     /// True if `node` is a voter or a learner that is not on its way out.
-    fn is_member(&self, node: NodeId) -> bool {
-        let configuration = self.backend.status().consensus.configuration;
+    async fn is_member(&self, node: NodeId) -> bool {
+        let configuration = self.backend.status().await.consensus.configuration;
         configuration.voters.contains(&node) || configuration.learners.contains(&node)
     }
 
-    fn members_without(&self, removed: Option<NodeId>) -> Vec<pb::Member> {
-        let mut members = self.members();
+    async fn members_without(&self, removed: Option<NodeId>) -> Vec<pb::Member> {
+        let mut members = self.members().await;
         members.retain(|member| Some(NodeId(member.id)) != removed);
         members
     }
 
-    fn members(&self) -> Vec<pb::Member> {
-        let (status, state) = (self.backend.status(), self.backend.state());
+    async fn members(&self) -> Vec<pb::Member> {
+        let status = self.backend.status().await;
+        let state = self.backend.state();
         member::list(&status.consensus.configuration, state.as_ref(), self.backend.identity())
     }
 

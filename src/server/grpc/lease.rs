@@ -225,7 +225,7 @@ impl LeaseService {
             .map_err(denied)?;
         let count = self.kv.access.connection.inspect(StateMachine::leases).unwrap_or(0);
         self.kv.permit.pace(count as usize * LISTED_LEASE_COST).await;
-        let (revision, leases) = self.kv.backend.leases_in_order().await;
+        let (revision, leases) = self.kv.backend.leases().await;
         Ok(pb::LeaseLeasesResponse {
             header: Some(header(&*self.kv.backend, revision)),
             leases: leases.into_iter().map(|id| pb::LeaseStatus { id: id.0 as i64 }).collect(),

@@ -47,7 +47,7 @@ impl Maintenance {
     pub async fn route(self: Rc<Self>, method: &str, call: Call) -> Option<GrpcResponse> {
         let it = self;
         Some(match method {
-            "Status" => call.unary(async move |message, _| it.status(message)).await,
+            "Status" => call.unary(async move |message, _| it.status(message).await).await,
             "Alarm" => call.unary(async move |message, time| it.alarm(message, time).await).await,
             "Defragment" => call.unary(async move |message, _| it.defragment(message).await).await,
             "Hash" => call.unary(async move |message, time| it.hash(message, time).await).await,
@@ -77,8 +77,8 @@ impl Maintenance {
         })
     }
 
-    pub fn status(&self, _: pb::StatusRequest) -> Result<pb::StatusResponse, Status> {
-        let status = self.backend.status();
+    pub async fn status(&self, _: pb::StatusRequest) -> Result<pb::StatusResponse, Status> {
+        let status = self.backend.status().await;
         let core = &status.consensus;
         let mut errors = Vec::new();
         if core.leader.is_none() {
@@ -174,7 +174,7 @@ impl Maintenance {
         match self.backend.order(AdminRequest::TakeSnapshot, SNAPSHOT_TIMEOUT).await {
             AdminResult::Done(_) => Ok(()),
             // Such a cluster takes no snapshots on request, so no retry can help.
-            AdminResult::Refused { message, .. } if self.is_byzantine() => {
+            AdminResult::Refused { message, .. } if self.is_byzantine().await => {
                 Err(Status::failed_precondition(format!("etcdserver: {message}")))
             }
             AdminResult::Refused { message, .. } => {
@@ -185,8 +185,8 @@ impl Maintenance {
     }
 
     /// Only the members of a Byzantine cluster have public keys.
-    fn is_byzantine(&self) -> bool {
-        let addresses = self.backend.status().consensus.configuration.addresses;
+    async fn is_byzantine(&self) -> bool {
+        let addresses = self.backend.status().await.consensus.configuration.addresses;
         addresses.values().any(|address| split_key(address).0.is_some())
     }
 
@@ -241,7 +241,7 @@ impl Maintenance {
         if self.backend.leader() != Some(own) {
             return Err(status::not_leader());
         }
-        if !self.backend.status().consensus.configuration.voters.contains(&to) {
+        if !self.backend.status().await.consensus.configuration.voters.contains(&to) {
             return Err(status::bad_transferee());
         }
         let moved = pb::MoveLeaderResponse { header: None };

@@ -35,6 +35,7 @@ use super::backend::Backend;
 use super::status;
 use kvraft_kv::store::KeyVersion;
 use kvraft_kv::{Answer, CancelCheck, Query, RangeRequest, StateMachine};
+use kvraft_net::runtime::Runtime;
 
 /// Number of answers made at the same time. More would only compete for the CPUs.
 pub const MAX_CONCURRENT: usize = 2;
@@ -55,6 +56,7 @@ impl Default for QueryOffloader {
 pub struct Job {
     pub state: StateMachine,
     permit: OwnedSemaphorePermit,
+    runtime: Runtime,
 }
 
 impl QueryOffloader {
@@ -63,9 +65,10 @@ impl QueryOffloader {
     /// # Errors
     /// No permit in time, or no local state.
     pub async fn begin(&self, backend: &dyn Backend, timeout: Duration) -> Result<Job, Status> {
-        let permit = tokio::time::timeout(timeout, Arc::clone(&self.permits).acquire_owned()).await;
-        let permit = permit.map_err(|_| status::timed_out())?.map_err(|_| status::stopped())?;
-        Ok(Job { state: backend.state().ok_or_else(status::no_leader)?, permit })
+        let runtime = backend.hub().budget.runtime.clone();
+        let permit = runtime.timeout(timeout, Arc::clone(&self.permits).acquire_owned()).await;
+        let permit = permit.ok_or_else(status::timed_out)?.map_err(|_| status::stopped())?;
+        Ok(Job { state: backend.state().ok_or_else(status::no_leader)?, permit, runtime })
     }
 }
 
@@ -109,8 +112,9 @@ impl Job {
         self,
         work: impl FnOnce(StateMachine, CancelCheck<'_>) -> Result<T, Status> + Send + 'static,
     ) -> Result<T, Status> {
-        let (Job { state, permit }, (sender, result)) = (self, oneshot::channel());
-        tokio::task::spawn_blocking(move || {
+        let Job { state, permit, runtime } = self;
+        let (sender, result) = oneshot::channel();
+        runtime.spawn_blocking(move || {
             let _permit = permit;
             let result = work(state, &|| !sender.is_closed());
             let _ = sender.send(result);

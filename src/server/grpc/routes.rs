@@ -49,7 +49,6 @@ impl Routes {
         limit: Duration,
         permit: Arc<CallPermit>,
     ) -> GrpcResponse {
-        self.backend.refresh();
         // Cheap: both share the same bytes.
         let uri = request.uri().clone();
         let path = uri.path();
@@ -100,66 +99,72 @@ impl Routes {
         if call.is_for_another_cluster(&*self.backend) {
             return Err(status::another_cluster());
         }
+        begin_call(&*self.backend, service, method)?;
         if call.wants_leader() && self.backend.leader().is_none() {
             if service == "etcdserverpb.KV" {
                 self.backend.count_refusal_without_leader(method == "Range");
             }
             return Err(status::no_leader());
         }
-        if self.backend.is_learner() && !is_allowed_on_learner(service, method) {
-            return Err(status::not_supported_for_learner());
-        }
         let version = || self.backend.state().map(|state| state.version());
         self.startup_grace.wait_for_version((service, method), version).await;
         if (service, method) == ("etcdserverpb.Cluster", "MemberList") {
             self.startup_grace.wait_for_member_names(&*self.backend).await;
         }
-        self.identify(service, method, call, permit).await.map_err(denied)
-    }
-
-    /// Identifies the caller and checks its limits, and the rights that do not depend on the
-    /// message. The services check all others.
-    async fn identify(
-        &self,
-        service: &str,
-        method: &str,
-        call: &CallHead,
-        permit: &CallPermit,
-    ) -> Result<Access, AccessError> {
         if call.0.extensions.get::<InternalCall>().is_some() {
             return Ok(self.access.as_system());
         }
-        // A client that logs in again may still send its old token.
-        if method == "Authenticate" || service.starts_with("grpc.") {
-            return Ok(self.access.without_token());
-        }
-        let timeout = permit.timeout;
-        // An operator needs these two most when there is no leader.
-        if !matches!(method, "Status" | "MemberList") {
-            self.access.wait_to_serve(timeout).await?;
-        }
-        let access = match call.token() {
-            [] => self.access.without_token(),
-            token => self.access.identify(token, timeout).await?,
-        };
-        let action = Action::Call(method);
-        match permit.method.is_subscription {
-            true => Box::pin(access.admit_stream(action, timeout)).await?,
-            false => access.admit(action)?,
-        }
-        match (service, method) {
-            ("etcdserverpb.Maintenance", "Status" | "Alarm") | ("etcdserverpb.Cluster", _) => {
-                // Not `require`: a node that has no state still reports its status and members.
-                access.precheck(Requirement::Login, action, timeout).await?;
-            }
-            ("etcdserverpb.Maintenance", _) => {
-                let action = Action::Admin(method, None);
-                access.require(Requirement::Root, action, timeout).await?;
-            }
-            _ => {}
-        }
-        Ok(access)
+        identify(&self.access, (service, method), call.token(), permit).await.map_err(denied)
     }
+}
+
+/// Must precede a call's first look at its node.
+pub fn begin_call(backend: &dyn Backend, service: &str, method: &str) -> Result<(), Status> {
+    backend.refresh();
+    if backend.is_learner() && !is_allowed_on_learner(service, method) {
+        return Err(status::not_supported_for_learner());
+    }
+    Ok(())
+}
+
+/// Identifies the caller and checks its limits, and the rights that do not depend on the message.
+/// The services check all others.
+pub async fn identify(
+    connection: &Rc<ConnectionAccess>,
+    (service, method): (&str, &str),
+    token: &[u8],
+    permit: &CallPermit,
+) -> Result<Access, AccessError> {
+    // A client that logs in again may still send its old token.
+    if method == "Authenticate" || service.starts_with("grpc.") {
+        return Ok(connection.without_token());
+    }
+    let timeout = permit.timeout;
+    // An operator needs these two most when there is no leader.
+    if !matches!(method, "Status" | "MemberList") {
+        connection.wait_to_serve(timeout).await?;
+    }
+    let access = match token {
+        [] => connection.without_token(),
+        token => connection.identify(token, timeout).await?,
+    };
+    let action = Action::Call(method);
+    match permit.method.is_subscription {
+        true => Box::pin(access.admit_stream(action, timeout)).await?,
+        false => access.admit(action)?,
+    }
+    match (service, method) {
+        ("etcdserverpb.Maintenance", "Status" | "Alarm") | ("etcdserverpb.Cluster", _) => {
+            // Not `require`: a node that has no state still reports its status and members.
+            access.precheck(Requirement::Login, action, timeout).await?;
+        }
+        ("etcdserverpb.Maintenance", _) => {
+            let action = Action::Admin(method, None);
+            access.require(Requirement::Root, action, timeout).await?;
+        }
+        _ => {}
+    }
+    Ok(access)
 }
 
 /// Answers a call of any service but KV. Returns `None` if the service has no such method.

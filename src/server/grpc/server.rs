@@ -39,7 +39,7 @@ use super::routes::Routes;
 use super::stall_detector::{StallDetector, TrackedBody};
 use super::startup_grace::StartupGrace;
 use super::write_batcher::WriteBatcher;
-use kvraft_access::{ConnectionAccess, ThreadAccess};
+use kvraft_access::{AccessControl, ConnectionAccess};
 use kvraft_config::gateway_errors::GatewayErrors;
 use kvraft_net::connection_limit::{Connection, Connections};
 use kvraft_net::memory_budget::MemoryBudget;
@@ -126,7 +126,7 @@ pub struct Server {
     pub metrics_token: MetricsToken,
     pub acceptor: Rc<Acceptor>,
     /// Tokens, limits and audit log of the node. The rights of users apply without them too.
-    pub access: Rc<ThreadAccess>,
+    pub access: Arc<AccessControl>,
     /// Takes the connections of the native protocol, so that clients need only one port.
     pub native: Option<NativeServer>,
     pub gateway_errors: GatewayErrors,
@@ -156,7 +156,7 @@ impl Server {
             policy: OriginPolicy::default(),
             metrics_token: MetricsToken::default(),
             acceptor: Rc::new(Acceptor::new(Protocol::Grpc, None)),
-            access: Rc::default(),
+            access: Arc::default(),
             native: None,
             gateway_errors: GatewayErrors::default(),
             clients: watch::Sender::default(),
@@ -197,7 +197,7 @@ impl Server {
         let backend = Rc::clone(&self.backend);
         Rc::new(Routes {
             access: ConnectionAccess::new(
-                Rc::clone(&self.access),
+                Arc::clone(&self.access),
                 BackendReplica(Rc::clone(&backend)),
                 api,
                 remote,

@@ -74,7 +74,7 @@ impl StartupGrace {
     pub async fn wait_for_member_names(&self, backend: &dyn Backend) {
         while self.started_at.elapsed() < GRACE_PERIOD {
             let Some(state) = backend.state() else { return };
-            let voters = backend.status().consensus.configuration.voters;
+            let voters = backend.status().await.consensus.configuration.voters;
             let mut awaited = voters.into_iter().chain([backend.identity().node]);
             if awaited.all(|id| state.cluster_info().member(id).is_some()) {
                 return;

@@ -35,7 +35,7 @@ pub fn with_answers(answers: fn(Query) -> Answer) -> Rc<dyn Backend> {
 /// Returns the access of an anonymous call to `backend`.
 pub fn anonymous(backend: &Rc<dyn Backend>) -> Access {
     ConnectionAccess::new(
-        Rc::default(),
+        Default::default(),
         BackendReplica(Rc::clone(backend)),
         "grpc",
         Remote::default(),
@@ -64,8 +64,8 @@ impl Backend for StubBackend {
         }
     }
 
-    fn status(&self) -> ReplicaStatus {
-        ReplicaStatus::nothing()
+    fn status(&self) -> LocalBoxFuture<'static, ReplicaStatus> {
+        futures::future::ready(ReplicaStatus::nothing()).boxed_local()
     }
 
     fn order(&self, _: AdminRequest, _: Duration) -> LocalBoxFuture<'static, AdminResult> {
@@ -99,9 +99,21 @@ impl Backend for StubBackend {
         Term(5)
     }
 
-    fn leases(&self) -> (Revision, Vec<LeaseId>) {
-        (Revision(0), Vec::new())
+    fn leases(&self) -> LocalBoxFuture<'_, (Revision, Vec<LeaseId>)> {
+        futures::future::pending().boxed_local()
     }
+
+    fn may_serve(&self) -> bool {
+        true
+    }
+
+    fn count_refusal_without_leader(&self, _: bool) {}
+
+    fn quota(&self) -> kvraft_config::quota::Quota {
+        Default::default()
+    }
+
+    fn refresh(&self) {}
 
     fn identity(&self) -> &Identity {
         &self.identity

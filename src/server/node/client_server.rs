@@ -10,6 +10,7 @@ mod state_reader;
 
 use std::pin::pin;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -19,11 +20,11 @@ use super::client_metrics::{ClientMetrics, RequestKind};
 use super::control_server::{ACCESS_TIMEOUT, ControlServer, ControlServices, Operator, denied};
 use super::faults::Faults;
 use super::in_flight::{ConnectionShare, InFlightRequests, is_freeing, refused};
-use kvraft_access::{Access, AccessError, Action, ConnectionAccess, ThreadAccess};
+use kvraft_access::{Access, AccessControl, AccessError, Action, ConnectionAccess};
 use kvraft_codec::CodecError;
 use kvraft_consensus::Lie;
 use kvraft_control::STATUS_PROVES_NOTHING;
-use kvraft_grpc::watch::Source;
+use kvraft_grpc::replica_copy::CurrentCopy;
 use kvraft_kv::auth::{AuthError, Requirement};
 use kvraft_kv::limits::RequestLimits;
 use kvraft_kv::version::LATEST_VERSION;
@@ -47,8 +48,8 @@ pub type HelloSource = Rc<dyn Fn() -> Hello>;
 pub struct ClientServices {
     pub in_flight: Rc<InFlightRequests>,
     pub state_reader: StateReader,
-    pub state: Rc<dyn Source>,
-    pub access: Rc<ThreadAccess>,
+    pub copy: Rc<CurrentCopy>,
+    pub access: Arc<AccessControl>,
     pub greeting: HelloSource,
     pub metrics: Rc<ClientMetrics>,
     /// True if nodes of this cluster may lie.
@@ -67,10 +68,11 @@ impl ClientServices {
         remote: Remote,
         share: Rc<ConnectionShare>,
     ) -> Rc<ConnectionAccess> {
-        let (in_flight, state) = (Rc::clone(&self.in_flight), Rc::clone(&self.state));
+        let in_flight = Rc::clone(&self.in_flight);
+        let copy = Rc::clone(&self.copy);
         ConnectionAccess::new(
-            Rc::clone(&self.access),
-            NodeReplica { in_flight, share, state },
+            Arc::clone(&self.access),
+            NodeReplica { in_flight, share, copy },
             api,
             remote,
         )

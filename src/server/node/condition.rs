@@ -105,7 +105,7 @@ impl<C: WireFormat, D: Disk> ConditionMonitor<C, D> {
             truncations: counters.removals,
             segment_changes,
             segment_deletions,
-            watch_overflows: self.node.hub.overflows(),
+            watch_overflows: self.node.reader.hub.overflows(),
             lease_expiries: counters.leases_expired,
             repairs: self.has_started_damaged.into(),
             rejected_messages: counters.peers_rejected,

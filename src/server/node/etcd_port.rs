@@ -5,14 +5,15 @@ use std::rc::Rc;
 
 use super::NodeError;
 use super::client_metrics::ClientMetrics;
-use super::client_threads::{ClientThreads, ReplicaSide, default_count};
+use super::client_threads::{ClientThreads, default_count};
+use super::connection_limit::max_connections;
 use super::event_loop::log_throttle;
-use super::grpc_backend::GrpcBackend;
 use super::in_flight::ConnectionShare;
 use super::node_parts::{AbortOnDrop, LISTEN_TIMEOUT, NodeParts, spawn};
-use super::read_batcher::ReadBatcher;
-use kvraft_config::Address;
-use kvraft_grpc::{Backend, GrpcLimits, Identity, MetricsPage, NativeServer, Server};
+use super::replica_link::{BackendSettings, ReplicaSide, Route};
+use kvraft_config::{Address, NodeConfig};
+use kvraft_grpc::read_batcher::ReadBatcher;
+use kvraft_grpc::{GrpcLimits, Identity, NativeServer, Server};
 use kvraft_observe::ProbeSource;
 use kvraft_peer::WireFormat;
 use kvraft_rpc::listen_within;
@@ -39,12 +40,19 @@ impl<C: WireFormat, D: Disk + 'static> EtcdPort<'_, C, D> {
         let listener = listen_within(&Address::Tcp(address), LISTEN_TIMEOUT).await?;
         let no_tcp = || std::io::Error::other(format!("{address} is not a TCP address"));
         let listener = listener.into_tcp().ok_or_else(no_tcp)?;
-        let replica = self.replica_side();
-        let server = Rc::new(self.server(replica.backend.clone(), replica.metrics.clone()));
+        let replica = Rc::new(self.replica_side());
+        let NodeConfig { cluster, directory, quota, .. } = node.config.clone();
+        let settings = BackendSettings {
+            identity: Identity { cluster, node: node.config.node, url: node.client_url.clone() },
+            quota,
+            directory,
+            metrics: ClientMetrics::clone(&self.metrics),
+        };
+        let server = Rc::new(self.server(&replica, settings.clone()));
         let default = || default_count(self.cores(is_local));
         let count = node.config.clients.threads.map_or_else(default, usize::from);
         tracing::info!("client threads: {count}");
-        let threads = Rc::new(ClientThreads::start(count, node, &server, &self.metrics, replica)?);
+        let threads = Rc::new(ClientThreads::start(count, node, &server, &settings, &replica)?);
 
         let accepting = server.clone();
         let serving = threads.clone();
@@ -74,44 +82,38 @@ impl<C: WireFormat, D: Disk + 'static> EtcdPort<'_, C, D> {
         cores / in_log.max(self.node.config.join_addresses().len() + 1)
     }
 
-    fn backend(&self) -> Rc<dyn Backend> {
-        let NodeParts { config, client_url, .. } = self.node;
-        let identity =
-            Identity { cluster: config.cluster, node: config.node, url: client_url.clone() };
-        // The server admits each call itself, so the connections need no shares of their own.
-        Rc::new(GrpcBackend {
-            in_flight: self.node.in_flight.clone(),
-            share: Rc::new(ConnectionShare::prepaid()),
-            reads: self.reads.clone(),
-            view: self.node.view.clone(),
-            operators: self.node.operators.clone(),
-            metrics: self.metrics.clone(),
-            identity: Rc::new(identity),
-            hub: self.node.hub.clone(),
-            complaint: Rc::new(log_throttle()),
-        })
-    }
-
     fn replica_side(&self) -> ReplicaSide {
-        let registry = self.node.registry.clone();
+        let node = self.node;
+        let registry = node.registry.clone();
         let probe = self.probe.clone();
-        let view = self.node.view.clone();
+        let for_status = node.view.clone();
+        let for_leases = node.view.clone();
         ReplicaSide {
-            backend: self.backend(),
-            in_flight: self.node.in_flight.clone(),
+            in_flight: node.in_flight.clone(),
             share: Rc::new(ConnectionShare::prepaid()),
             reads: self.reads.clone(),
-            lease_ends: Rc::new(move || view.replica.borrow().lease_ends()),
-            metrics: Rc::new(move || kvraft_observe::metrics(&registry, &*probe)),
+            operators: node.operators.clone(),
+            copy: node.reader.copy.clone(),
+            is_byzantine: C::FAULT_MODEL.capabilities().signatures,
+            status: Box::new(move || for_status.status()),
+            lease_ends: Box::new(move || for_leases.replica.borrow().lease_ends()),
+            metrics: self.metrics.clone(),
+            metrics_page: Rc::new(move || kvraft_observe::metrics(&registry, &*probe)),
             native: self.native.clone(),
+            complaint: log_throttle(),
         }
     }
 
-    fn server(&self, backend: Rc<dyn Backend>, page: MetricsPage) -> Server {
+    fn server(&self, replica: &Rc<ReplicaSide>, settings: BackendSettings) -> Server {
         let node = self.node;
+        let route = Route::SameThread(replica.clone());
+        let pacer = node.in_flight.pacer.clone();
+        let backend = settings.backend(route, node.reader.clone(), self.reads.clone(), pacer);
+        let connections = max_connections(node.config.clients.max_connections);
+        let limits = GrpcLimits { connections, ..GrpcLimits::default() };
         let budget = node.in_flight.budget.clone();
-        let calls = node.calls.clone();
-        let mut server = Server::new(GrpcLimits::default(), budget, backend, page, calls);
+        let page = replica.metrics_page.clone();
+        let mut server = Server::new(limits, budget, backend, page, node.calls.clone());
         server.gateway_errors = node.config.clients.gateway_errors;
         server.policy = node.security.origin_policy(&node.config);
         server.native = Some(self.native.clone());

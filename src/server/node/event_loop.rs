@@ -49,7 +49,7 @@ use super::peers::{Peers, allows_old_releases};
 use super::shutdown::Shutdown;
 use super::state_change_log::StateChangeLog;
 use kvraft_consensus::Role;
-use kvraft_grpc::watch::Hub;
+use kvraft_grpc::replica_copy::{CopyPublisher, CopyReader, ReplicaCopy};
 use kvraft_net::rate_limit::LogThrottle;
 use kvraft_peer::WireFormat;
 use kvraft_replica::{CorePosition, Event, Fatal, Output, PeerMessage, Replica, SnapshotNotice};
@@ -104,8 +104,9 @@ pub struct EventLoop<C: WireFormat, D: Disk> {
     pub disk: DiskWaker,
     pub stop: Rc<Shutdown>,
     pub metrics: Rc<NodeMetrics>,
-    /// Informs watches about changes.
-    pub hub: Rc<Hub>,
+    pub publisher: Rc<CopyPublisher>,
+    /// Copy for the clients on this thread.
+    pub reader: CopyReader,
     pub complaint: LogThrottle,
     /// Logs elections, conflicts and snapshots.
     pub state_changes: RefCell<StateChangeLog>,
@@ -162,6 +163,7 @@ impl<C: WireFormat, D: Disk> EventLoop<C, D> {
 
     fn turn(&self) -> Result<(), Fatal> {
         self.poll_shutdown();
+        self.publisher.withdraw_unless_shared(&self.reader.copy);
         let mut replica = self.replica.borrow_mut();
         let now = self.clock.now();
         #[cfg(feature = "otel")]
@@ -195,10 +197,8 @@ impl<C: WireFormat, D: Disk> EventLoop<C, D> {
         }
         let samples = replica.take_samples();
         let notices = replica.take_snapshot_notices();
-        if let Some(machine) = replica.state() {
-            self.hub.moved(machine.watchable_revision());
-            self.hub.report_rights(machine.auth().generation());
-        }
+        self.publisher.publish(ReplicaCopy::of(&replica, self.in_flight.is_closed()));
+        self.reader.refresh();
         if self.state_changes.borrow_mut().has_found_loss(&replica) {
             self.metrics.found_corrupt(1);
         }
@@ -213,9 +213,6 @@ impl<C: WireFormat, D: Disk> EventLoop<C, D> {
         self.paths.borrow_mut().turn(began, &replica);
         self.in_flight.report_leader(leader.map(|_| replica.term()));
         drop(replica);
-        if let Some(after_turn) = self.inbox.after_turn.get() {
-            after_turn();
-        }
         self.state_changes.borrow_mut().turn(position);
         self.metrics.turn(events as u64, &samples, leader);
         notices.iter().for_each(|notice| self.report_snapshot(notice));

@@ -29,6 +29,7 @@ use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::inbox::{Arrival, Arrivals, Inbox};
 use kvraft_consensus::SignedCommand;
+use kvraft_grpc::read_batcher::ReadBatcher;
 use kvraft_kv::Command;
 use kvraft_kv::auth::Envelope;
 use kvraft_limits::ledger::{CallKind, Class};
@@ -115,6 +116,15 @@ impl InFlightRequests {
             own_sessions: OwnSessions::default(),
             leader_term: watch::Sender::default(),
         }
+    }
+
+    /// Returns a queue of linearizable reads whose requests go through this table.
+    pub(crate) fn read_batcher(self: &Rc<Self>) -> ReadBatcher {
+        let in_flight = Rc::clone(self);
+        // The waiting reads have been admitted already.
+        let share = Rc::new(ConnectionShare::prepaid());
+        let ask = move |read, timeout| in_flight.request(&share, read, timeout);
+        ReadBatcher::new(&self.budget.runtime, ask)
     }
 
     /// Reserves the memory of a response. If there is none, returns the response that says so. That

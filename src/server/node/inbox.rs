@@ -11,7 +11,7 @@
 //! Requests enter through a queue that does not depend on the core, so that the servers of clients
 //! and operators are compiled only once.
 
-use std::cell::{Cell, OnceCell, RefCell};
+use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -75,14 +75,12 @@ pub struct Inbox<C: WireFormat> {
     emptied: Notify,
     /// Keeps the event loop from taking events.
     pub(crate) gate: Rc<Gate>,
-    /// Function that the event loop calls after each turn, before any of its replies leaves.
-    pub(crate) after_turn: OnceCell<Box<dyn Fn()>>,
 }
 
 impl<C: WireFormat> Default for Inbox<C> {
     fn default() -> Inbox<C> {
-        let (arrivals, others, peer_bytes, emptied, gate, after_turn) = Default::default();
-        Inbox { arrivals, others, peer_bytes, emptied, gate, after_turn }
+        let (arrivals, others, peer_bytes, emptied, gate) = Default::default();
+        Inbox { arrivals, others, peer_bytes, emptied, gate }
     }
 }
 

@@ -19,10 +19,10 @@ use super::peers::Peers;
 use super::shutdown::Shutdown;
 use super::status::NodeView;
 use super::tls::NodeSecurity;
-use kvraft_access::ThreadAccess;
+use kvraft_access::AccessControl;
 use kvraft_config::NodeConfig;
 use kvraft_grpc::CallMetrics;
-use kvraft_grpc::watch::Hub;
+use kvraft_grpc::replica_copy::{CopyPublisher, CopyReader};
 use kvraft_observe::{MetricsToken, Registry};
 use kvraft_peer::WireFormat;
 use kvraft_storage::Disk;
@@ -47,8 +47,10 @@ pub struct NodeParts<C: WireFormat, D: Disk> {
     pub registry: Rc<Registry>,
     pub metrics: Rc<NodeMetrics>,
     pub calls: Rc<CallMetrics>,
-    pub hub: Rc<Hub>,
-    pub access: Rc<ThreadAccess>,
+    pub publisher: Rc<CopyPublisher>,
+    /// Copy for the clients on the replica's thread.
+    pub reader: CopyReader,
+    pub access: Arc<AccessControl>,
     pub audit: Arc<AuditFiles>,
     pub metrics_token: MetricsToken,
 }

@@ -41,13 +41,13 @@ impl<C: WireFormat, D: Disk> ProbeSource for NodeProbe<C, D> {
         for (name, counters) in &self.sockets {
             link_metrics::report_socket(registry, name, counters);
         }
-        watch_metrics::report(registry, &node.hub.figures());
+        watch_metrics::report(registry, &node.reader.hub.figures());
         host_metrics::report(registry, &self.hosts);
         client_memory::report(registry, &node.in_flight.budget);
         self.condition.report_metrics(registry);
         self.tls_metrics.refresh();
         let is_enabled = view.replica.borrow().with_state(|state| state.auth().is_enabled());
-        auth_metrics::report(registry, &node.access.control, &node.audit, is_enabled == Some(true));
+        auth_metrics::report(registry, &node.access, &node.audit, is_enabled == Some(true));
     }
 
     fn ready(&self) -> Result<(), String> {

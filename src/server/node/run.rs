@@ -13,7 +13,6 @@ use super::clock::{Clock, monotonic_time};
 use super::event_loop::{DiskWaker, EventLoop, log_throttle};
 use super::faults::{Faults, read_table};
 use super::file_watch::{Ending, FileWatch, MemoryState, Rescue};
-use super::grpc_backend::WatchSource;
 use super::hold::deliver_saved_messages;
 use super::hosting::Hosting;
 use super::in_flight::InFlightRequests;
@@ -31,11 +30,12 @@ use super::state_change_log::StateChangeLog;
 use super::status::NodeView;
 use super::tls::{NodeSecurity, is_of_local_cluster, unusable_file};
 use super::{LogFile, NodeError, RunOptions};
-use kvraft_access::{AccessControl, ThreadAccess};
+use kvraft_access::AccessControl;
 use kvraft_config::steady_clock::steady_millis;
 use kvraft_config::{NodeConfig, TimeoutMode};
 use kvraft_consensus::{Config, Lease, Lie, Signer};
 use kvraft_grpc::CallMetrics;
+use kvraft_grpc::replica_copy::{CopyPublisher, CopyReader, ReplicaCopy};
 use kvraft_grpc::watch::{self, Hub, HubOptions};
 use kvraft_kv::Announcement;
 use kvraft_limits::Limits;
@@ -108,7 +108,7 @@ pub(super) async fn run_node<C: WireFormat>(
     let _faults = spawn(node.faults.clone().run());
     let _monitor = node.security.credentials.clone().map(|it| spawn(it.monitor()));
     let _inspection = inspect.map(|it| spawn(inspect_core(node.view.clone(), it)));
-    let _hub = spawn(node.hub.clone().run());
+    let _hub = spawn(node.reader.hub.clone().run());
     let _audit = spawn(node.audit.clone().run());
     let signal = stop_signal()?;
     let stop = node.stop.clone();
@@ -124,7 +124,8 @@ pub(super) async fn run_node<C: WireFormat>(
         disk: disk_waker,
         stop: node.stop.clone(),
         metrics: node.metrics.clone(),
-        hub: node.hub.clone(),
+        publisher: node.publisher.clone(),
+        reader: node.reader.clone(),
         complaint: log_throttle(),
         state_changes: RefCell::new(StateChangeLog::new(context)),
         #[cfg(feature = "otel")]
@@ -253,24 +254,24 @@ fn open<C: WireFormat>(
     let peers = Rc::new(RefCell::new(peers));
     let faults = Faults::new(table, peers.clone(), clock.clone(), injector, inbox.clone());
     let peer_server = PeerServer::new(config.cluster, config.node, inbox.clone(), peers.clone());
+    let publisher = Rc::new(CopyPublisher::new(ReplicaCopy::of(&replica, false)));
     let replica = Rc::new(RefCell::new(replica));
-    let (signing, serving) = (replica.clone(), replica.clone());
-    let may_serve = Box::new(move || serving.borrow().has_passed_barrier());
+    let signing = replica.clone();
     faults.on_lies(move |lies| signing.borrow_mut().set_signer(signer(&consensus, lies)));
     let view = Rc::new(NodeView { replica, clock, config: config.clone(), faults: faults.clone() });
-    let changes = Rc::new(WatchSource { view: view.clone() });
-    let watches = budget.limits.watches;
-    let hub = HubOptions { watches, ..HubOptions::default() };
-    let hub = Hub::new(changes, hub);
+    let progress = Duration::from_millis(config.clients.watch_progress_millis);
+    let watches = HubOptions { watches: budget.limits.watches, progress };
+    let create_hub = |copy| watch::with_budget(Hub::new(copy, watches), budget.clone());
     let in_flight = InFlightRequests::new(inbox.clone(), budget.clone());
     Ok(NodeParts {
         view,
-        hub: Rc::new(watch::with_budget(hub, budget)),
+        reader: CopyReader::new(publisher.subscribe(), create_hub),
+        publisher,
         faults,
         config,
         client_url,
         security,
-        access: Rc::new(ThreadAccess { control: Arc::new(access), may_serve }),
+        access: Arc::new(access),
         audit,
         metrics_token,
         in_flight: Rc::new(in_flight),

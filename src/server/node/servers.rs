@@ -14,11 +14,9 @@ use super::client_server::{ClientServer, ClientServices, StateReader};
 use super::condition::ConditionMonitor;
 use super::control_server::{ControlServer, ControlServices, Operator};
 use super::etcd_port::EtcdPort;
-use super::grpc_backend::ServedState;
 use super::hosting::{HostServices, ReadinessCheck};
 use super::node_parts::{AbortOnDrop, LISTEN_TIMEOUT, NodeParts, spawn};
 use super::probe::NodeProbe;
-use super::read_batcher::ReadBatcher;
 use super::saved_faults::SavedFaults;
 use super::sender::PEER_LIMITS;
 use super::tls::{NodeSecurity, is_of_local_cluster};
@@ -75,13 +73,13 @@ pub async fn serve<C: WireFormat, D: Disk + 'static>(
     let condition = Rc::new(ConditionMonitor::new(node.clone(), readiness));
     servers.push(spawn(condition.clone().run()));
     let control = Rc::new(control_services(node, host, metrics.clone(), condition.clone())?);
-    let reads = Rc::new(ReadBatcher::new(node.in_flight.clone()));
+    let reads = Rc::new(node.in_flight.read_batcher());
     servers.push(spawn(reads.clone().run()));
     let view = node.view.clone();
     let services = Rc::new(ClientServices {
         in_flight: node.in_flight.clone(),
         state_reader: StateReader::new(node.in_flight.clone(), reads.clone()),
-        state: Rc::new(ServedState(node.view.clone())),
+        copy: node.reader.copy.clone(),
         access: node.access.clone(),
         greeting: Rc::new(move || view.hello()),
         metrics: metrics.clone(),

@@ -10,7 +10,6 @@ use kvraft_config::NodeConfig;
 use kvraft_consensus::{GroupCommit, Timeouts};
 use kvraft_control::{LinkTraffic, MemberAddress, NodeStatus, PeerStatus, ServedRequests};
 use kvraft_hosts::NodeState;
-use kvraft_kv::{Answer, Query};
 use kvraft_observe::build_info;
 use kvraft_peer::WireFormat;
 use kvraft_replica::{Replica, ReplicaStatus};
@@ -120,13 +119,6 @@ impl<C: WireFormat, D: Disk> NodeView<C, D> {
             true => Ok(()),
             false => Err("this node is catching up".to_owned()),
         }
-    }
-
-    /// Answers a valid query from the local state. Returns `None` if there is no state, and
-    /// `Some(None)` if the answer is [more work](kvraft_kv::StateMachine::query_small) than
-    /// this thread has time for.
-    pub fn look(&self, query: &Query) -> Option<Option<Answer>> {
-        self.replica.borrow().with_state(|machine| machine.query_small(query))
     }
 
     /// Returns the addresses of the members in the latest configuration.

@@ -73,6 +73,7 @@ fn schedule(nodes: u64, seed: u64) -> Schedule {
         founding_version: kvraft_kv::version::LATEST_VERSION,
         lying_disks: false,
         damages_majority: false,
+        server: Default::default(),
         bugs: EnabledBug::none(),
         strict: true,
     };

@@ -44,6 +44,9 @@ const LARGE_VALUES: u64 = 4;
 /// Size below which a value is not worth a series of its own.
 const LEAST_LARGE_VALUE: u64 = 1_000;
 
+/// Number of requests between two transactions with the most steps.
+const WIDEST_INTERVAL: u64 = 150;
+
 /// Number of watches that start exactly at each compaction.
 const WATCHES_PER_COMPACTION: usize = 3;
 
@@ -63,6 +66,8 @@ pub struct GeneratorOptions {
     pub padding: usize,
     /// Total size of all large values. A store keeps them until a compaction.
     pub large_bytes: u64,
+    /// The store's limit on the steps of a transaction, if some transactions are to reach it.
+    pub max_txn_ops: Option<usize>,
 }
 
 /// Several clients may share one generator. Its requests depend only on the seed and the responses.
@@ -117,8 +122,8 @@ impl Generator {
         if self.requests.is_multiple_of(REQUESTS_PER_DIRECTORY) {
             return delete_call(self.keys.replace_directory());
         }
-        if let Some(compaction) = self.compaction() {
-            return compaction;
+        if let Some(call) = self.compaction().or_else(|| self.widest()) {
+            return call;
         }
         loop {
             if let Some(call) = self.try_call() {
@@ -168,6 +173,23 @@ impl Generator {
         self.watch_starts = vec![revision; WATCHES_PER_COMPACTION];
         let request = pb::CompactionRequest { revision, physical: is_aimed };
         Some(Call::new("/etcdserverpb.KV/Compact", CallKind::Unary, request))
+    }
+
+    /// Puts as many keys as a transaction may, or one more. The next request deletes them.
+    fn widest(&mut self) -> Option<Call> {
+        let limit = self.options.max_txn_ops?;
+        let directory = format!("{}w", self.options.prefix);
+        match self.requests % WIDEST_INTERVAL {
+            phase if phase == WIDEST_INTERVAL / 2 => {
+                let count = limit + pick(&mut self.random, &[0, 0, 0, 1]);
+                Some(txn_call(transactions::puts(&mut self.keys, &directory, count)))
+            }
+            phase if phase == WIDEST_INTERVAL / 2 + 1 => {
+                let [key, range_end] = ['/', '0'].map(|last| format!("{directory}{last}").into());
+                Some(delete_call(pb::DeleteRangeRequest { key, range_end, prev_kv: false }))
+            }
+            _ => None,
+        }
     }
 
     /// Puts large values, lists them and deletes them. They have keys of their own, because every

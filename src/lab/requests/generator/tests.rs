@@ -40,6 +40,7 @@ fn options() -> GeneratorOptions {
         compaction_interval: Some(100),
         padding: 0,
         large_bytes: LARGE_BYTES,
+        max_txn_ops: Some(128),
     }
 }
 

@@ -64,6 +64,16 @@ fn add_guarded(txn: &mut pb::TxnRequest, keys: &KeySpace, index: usize, write: R
     txn.failure.push(step(Request::RequestRange(pb::RangeRequest { key, ..Default::default() })));
 }
 
+/// Returns a transaction that puts `count` keys into a directory.
+pub fn puts(keys: &mut KeySpace, directory: &str, count: usize) -> pb::TxnRequest {
+    let put = |number| {
+        let key = format!("{directory}/{number}").into();
+        let value = keys.value_of_length(0);
+        step(Request::RequestPut(pb::PutRequest { key, value, ..Default::default() }))
+    };
+    pb::TxnRequest { success: (0..count).map(put).collect(), ..Default::default() }
+}
+
 /// Returns a transaction with any conditions, steps and nested transactions.
 pub fn any(random: &mut Random, keys: &mut KeySpace, lease: i64) -> pb::TxnRequest {
     let only_reads = random.chance(0.25);

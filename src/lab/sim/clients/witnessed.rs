@@ -56,7 +56,7 @@ impl<C: SimulatedCore> Simulation<C> {
         ticket: RequestId,
         mut response: Response,
     ) -> PropertyResult {
-        self.etcd_call_hears(ticket, &response);
+        self.thread_hears(node, ticket, &response);
         if self.deception(node, ticket) == Some(Deception::Forgery) {
             response = deception::forge(response);
         }

@@ -1,26 +1,27 @@
 //! State of a simulated client of etcd's API.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::fmt;
 use std::rc::Rc;
 
 use bytes::Bytes;
 use prost::Message;
 
-use super::server::{ResponseSlot, Server, Task};
+use super::executor::TaskGuard;
+use super::server::Server;
+use super::stream::ClientStream;
 use crate::coverage::{Coverage, CoverageEvent};
 use crate::schedule::{ClientApi, ClientPlan};
 use crate::trace::Trace;
 use crate::transcript::Transcript;
 use kvraft_checker::history::message::{Header, Request, Response};
 use kvraft_checker::store::describe_response;
-use kvraft_grpc::direct::{DirectCall, DirectConnection, DirectStream, Status};
-use kvraft_requests::{CallRecorder, Generator, Sink, StreamPlan};
+use kvraft_grpc::direct::{DirectCall, DirectConnection, Status};
+use kvraft_requests::{Call, CallRecorder, Generator, Sink, StreamPlan};
 use kvraft_schema::pb::etcdserverpb as pb;
 use kvraft_schema::pb::etcdserverpb::request_op::Request::{RequestDeleteRange, RequestRange};
-use kvraft_types::{Instant, NodeId, Random, RequestId};
-
-/// Number of writes to its socket after which a stream must have nothing left to send.
-const MAX_WRITES: usize = 10_000;
+use kvraft_types::{Instant, LogIndex, NodeId, Random, Revision};
 
 pub struct EtcdClient {
     pub index: usize,
@@ -30,10 +31,11 @@ pub struct EtcdClient {
     pub begun: u64,
     /// Time of the next action. Events for other times are obsolete.
     pub due: Option<Instant>,
-    /// Only a greedy client has more than one.
+    /// Only a greedy client and a reader have more than one.
     pub calls: Vec<OpenCall>,
     pub stream: Option<OpenStream>,
     pub greed: Option<Greed>,
+    pub reading: Option<Reading>,
 }
 
 impl EtcdClient {
@@ -47,6 +49,7 @@ impl EtcdClient {
             calls: Vec::new(),
             stream: None,
             greed: (plan.api == ClientApi::GreedyEtcd).then(Greed::default),
+            reading: (plan.api == ClientApi::Reader).then(Reading::default),
         }
     }
 
@@ -60,41 +63,87 @@ impl EtcdClient {
         now: Instant,
         server: Rc<Server>,
         admitted: DirectCall,
-        (method, message): (&'static str, Bytes),
+        message: Bytes,
         purpose: Purpose,
     ) {
         self.begun += 1;
+        let result = Rc::new(Cell::new(None));
+        let slot = Rc::clone(&result);
+        let answered = Rc::clone(&server.answered_clients);
+        let has_written = Rc::default();
+        let answer = server.note_writes(admitted.clone().answer(message), Rc::clone(&has_written));
+        let index = self.index;
+        let _task = server.executor.spawn_guarded(async move {
+            slot.set(Some(answer.await));
+            answered.borrow_mut().push(index);
+        });
+        let deadline = now + self.plan.timeout;
         self.calls.push(OpenCall {
-            number: self.begun,
             server,
-            task: Box::pin(admitted.clone().answer(method, message, self.plan.timeout)),
+            _task,
+            result,
+            has_written,
             admitted,
             purpose,
-            deadline: now + self.plan.timeout,
-            awaited: None,
+            deadline,
         });
     }
 }
 
 pub struct OpenCall {
-    /// Position among its client's calls, from 1.
-    pub number: u64,
     pub server: Rc<Server>,
-    pub task: Task<Result<Bytes, Status>>,
+    _task: TaskGuard,
+    pub result: Rc<Cell<Option<Result<Bytes, Status>>>>,
+    /// True once the replica has applied a write of the call.
+    pub has_written: Rc<Cell<bool>>,
     pub admitted: DirectCall,
     pub purpose: Purpose,
     pub deadline: Instant,
-    /// Request to the replica for which the task waits.
-    pub awaited: Option<(RequestId, ResponseSlot)>,
 }
 
 /// Use that a client makes of the response to a call.
 pub enum Purpose {
-    Recorded(Box<CallRecorder<'static>>),
+    /// `version` is that of the node's state machine before the call.
+    Recorded { recorder: Box<CallRecorder<'static>>, call: Call, version: u16 },
+    /// A reader compares it with the replicas.
+    Checked(Read),
     /// A greedy client leaves it unread.
     Unread,
     /// It shows that a modest client is served.
     Probe(Probe),
+}
+
+/// State of a reader.
+#[derive(Default)]
+pub struct Reading {
+    /// Node of the current burst, and the number of reads that are left.
+    pub burst: Option<(Rc<Server>, u64)>,
+    pub next_read: Instant,
+    pub watches: Vec<KeyWatch>,
+}
+
+/// Request to read or watch one key.
+#[derive(Clone)]
+pub struct Read {
+    pub user: Option<&'static str>,
+    pub key: Bytes,
+    /// Oldest state that may answer it.
+    pub index: LogIndex,
+    pub revision: Revision,
+}
+
+impl fmt::Display for Read {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let user = self.user.unwrap_or("a client");
+        write!(f, "{user}'s request for {} after entry {}", self.key.escape_ascii(), self.index)
+    }
+}
+
+pub struct KeyWatch {
+    pub stream: ClientStream,
+    pub read: Read,
+    /// Revision of its creation or of its latest event. `None` until it is created.
+    pub reached: Option<Revision>,
 }
 
 /// State of a greedy client. Its connections are by the index of the node.
@@ -129,7 +178,7 @@ pub struct Hoard {
     pub since: Instant,
     /// Calls with the bytes of their unread responses.
     pub calls: Vec<(DirectCall, usize)>,
-    pub streams: Vec<DirectStream>,
+    pub streams: Vec<ClientStream>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -170,27 +219,28 @@ impl Harmless {
 }
 
 pub struct OpenStream {
-    pub server: Rc<Server>,
-    pub stream: DirectStream,
+    pub stream: ClientStream,
     pub recorder: CallRecorder<'static>,
     pub plan: StreamPlan,
-    /// Probabilities with which the client sends a request, and reads, before each of its calls.
+    /// Probability with which the client sends a request before each of its calls.
     pub sends: f64,
-    pub reads: f64,
 }
 
 impl OpenStream {
-    pub fn send(&mut self, request: Vec<u8>, observer: &mut Observer<'_>) -> Result<(), Status> {
-        self.recorder.request(&request, observer);
-        self.stream.send(request.into())
+    pub fn send_next(&mut self, observer: &mut Observer<'_>) {
+        let request = observer.generator.next_watch_request(&mut self.plan);
+        self.send(request, observer);
     }
 
-    pub fn read_all(&mut self, observer: &mut Observer<'_>) -> Result<(), Status> {
-        for _ in 0..MAX_WRITES {
-            let Some(messages) = self.stream.receive()? else { return Ok(()) };
-            messages.iter().for_each(|message| self.recorder.response(message, observer));
+    pub fn send(&mut self, request: Vec<u8>, observer: &mut Observer<'_>) {
+        self.recorder.request(&request, observer);
+        self.stream.send(request);
+    }
+
+    pub fn record_messages(&mut self, observer: &mut Observer<'_>) {
+        for message in self.stream.take_messages() {
+            self.recorder.response(&message, observer);
         }
-        panic!("a stream of watches never stops sending");
     }
 }
 

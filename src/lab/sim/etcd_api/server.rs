@@ -1,36 +1,49 @@
 //! The services of etcd's API on one simulated node, from its start to its crash.
 //!
-//! The simulation owns the replica, so the services cannot refer to it. They get a copy of its
-//! state for as long as they run, and leave their requests for the simulation to pass on.
+//! Each thread has the backend of a real one, with its own copy of the replica, its hub and its
+//! batcher of reads. The simulation owns the replica, so the threads leave their requests for the
+//! simulation to pass on.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::future::{pending, poll_fn};
-use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::Duration;
 
+use futures::FutureExt;
+use futures::channel::oneshot;
+use futures::future::{LocalBoxFuture, ready};
+
+use super::executor::Executor;
 use crate::SimulatedCore;
 use crate::node::{CLUSTER, Node};
-use kvraft_grpc::direct::{DirectConnection, MemoryBudget};
-use kvraft_grpc::watch::{Hub, HubOptions, Source, with_budget};
-use kvraft_grpc::{Backend, Identity, SnapshotBytes};
-use kvraft_kv::{Answer, Query, StateMachine};
+use crate::server_settings::ServerSettings;
+use kvraft_grpc::copy_backend::{CopyBackend, CountedRead, ReplicaLink};
+use kvraft_grpc::direct::{DirectConnection, DirectServer};
+use kvraft_grpc::read_batcher::ReadBatcher;
+use kvraft_grpc::replica_copy::{CopyPublisher, CopyReader, ReplicaCopy};
+use kvraft_grpc::watch::{Hub, HubOptions, with_budget};
+use kvraft_grpc::{Identity, SnapshotBytes};
+use kvraft_kv::Answer;
+use kvraft_net::memory_budget::MemoryBudget;
+use kvraft_net::pacer::Pacer;
 use kvraft_protocol::{AdminRequest, AdminResult, Consistency, Request, Response};
 use kvraft_replica::ReplicaStatus;
-use kvraft_types::{LeaseId, NodeId, Revision, Term};
+use kvraft_types::{Instant, LeaseId, Random, RequestId};
 
-pub type Task<T> = Pin<Box<dyn Future<Output = T>>>;
+/// Probability that the replica's thread goes on before the next step of a task.
+const PREEMPTION_CHANCE: f64 = 0.1;
 
-/// Place for the replica's response to a service.
-pub type ResponseSlot = Rc<Cell<Option<Response>>>;
+/// Longest times until a woken client thread runs: usually, and on a busy machine.
+const THREAD_DELAYS: [Duration; 2] = [Duration::from_micros(200), Duration::from_millis(10)];
+const BUSY_CHANCE: f64 = 0.1;
 
 /// Request of a service to its replica.
 pub struct ReplicaRequest {
     pub request: Request,
     pub timeout: Duration,
-    pub response: ResponseSlot,
+    pub response: oneshot::Sender<Response>,
 }
 
 pub struct Server {
@@ -38,53 +51,95 @@ pub struct Server {
     pub node: usize,
     life: u64,
     pub budget: Arc<MemoryBudget>,
-    backend: Rc<SimBackend>,
-    /// Revision at which the hub last looked for changes.
-    delivered: Cell<Revision>,
-}
-
-/// Copy of the state. It would slow the replica's next write if it were kept.
-#[derive(Default)]
-struct LentState(RefCell<Option<StateMachine>>);
-
-struct SimBackend {
-    identity: Identity,
-    hub: Rc<Hub>,
-    state: Rc<LentState>,
-    term: Cell<Term>,
-    leader: Cell<Option<NodeId>>,
-    /// A call waits for each response before it makes its next request.
-    request: Cell<Option<ReplicaRequest>>,
+    pub executor: Executor,
+    publisher: CopyPublisher,
+    /// True if the replica has had a turn since its last copy.
+    is_outdated: Cell<bool>,
+    /// Copy of the replica's thread.
+    pub own: CopyReader,
+    /// The replica's thread, and then the client threads.
+    threads: Vec<DirectServer>,
+    link: SimLink,
+    /// Requests that the replica has not answered yet.
+    pub awaited: RefCell<BTreeMap<RequestId, oneshot::Sender<Response>>>,
+    /// Indexes of the clients whose calls have ended.
+    pub answered_clients: Rc<RefCell<Vec<usize>>>,
+    /// Time at which the threads run next. Events for other times are obsolete.
+    pub due: Cell<Option<Instant>>,
+    random: RefCell<Random>,
 }
 
 impl Server {
-    pub fn new(node: &Node<impl SimulatedCore>) -> Server {
-        let state = Rc::new(LentState::default());
-        let budget = MemoryBudget::simulated(node.limits);
-        let options = HubOptions { watches: node.limits.watches, ..HubOptions::default() };
-        let backend = Rc::new(SimBackend {
-            identity: Identity { cluster: CLUSTER, node: node.id, url: String::new() },
-            hub: Rc::new(with_budget(Hub::new(state.clone(), options), Arc::clone(&budget))),
-            state,
-            term: Cell::default(),
-            leader: Cell::default(),
-            request: Cell::default(),
-        });
+    pub fn new(node: &Node<impl SimulatedCore>, settings: &ServerSettings, seed: u64) -> Server {
+        let executor = Executor::default();
+        let runtime = &executor.runtime();
+        let budget = MemoryBudget::on(runtime.clone(), node.limits);
+        let publisher = CopyPublisher::new(ReplicaCopy::default());
+        let options =
+            HubOptions { watches: node.limits.watches, progress: settings.watch_progress };
+        let create_hub = |copy| with_budget(Hub::new(copy, options), Arc::clone(&budget));
+        let own = CopyReader::new(publisher.subscribe(), create_hub);
+        let link = SimLink::default();
+        let asking = link.clone();
+        let reads = Rc::new(ReadBatcher::new(runtime, move |read, time| asking.ask(read, time)));
+        let start_thread = |reader: CopyReader, batcher: Rc<ReadBatcher>| {
+            executor.spawn(reader.hub.clone().run());
+            executor.spawn(batcher.clone().run());
+            DirectServer::new(Rc::new(CopyBackend {
+                link: link.clone(),
+                reader,
+                batcher,
+                pacer: Pacer::on(runtime),
+                identity: Identity { cluster: CLUSTER, node: node.id, url: String::new() },
+                quota: Default::default(),
+            }))
+        };
+        let mut threads = vec![start_thread(own.clone(), reads.clone())];
+        for _ in 0..settings.threads {
+            let reader = CopyReader::new(publisher.subscribe(), own.hub.for_another_thread());
+            executor.spawn(reader.clone().follow_replica());
+            let reads = reads.clone();
+            let batcher = ReadBatcher::through(runtime, move |timeout| {
+                let reads = reads.clone();
+                async move { reads.confirm(timeout).await }.boxed_local()
+            });
+            threads.push(start_thread(reader, Rc::new(batcher)));
+        }
         Server {
             node: node.id.0 as usize - 1,
             life: node.life,
             budget,
-            backend,
-            delivered: Cell::default(),
+            executor,
+            publisher,
+            is_outdated: Cell::new(true),
+            own,
+            threads,
+            link,
+            awaited: RefCell::default(),
+            answered_clients: Rc::default(),
+            due: Cell::default(),
+            random: RefCell::new(Random::from_seed(seed ^ node.id.0 << 32 ^ node.life)),
         }
     }
 
-    pub fn connect(&self) -> DirectConnection {
-        DirectConnection::new(self.backend.clone())
+    /// Opens a connection to one of the threads, with a certificate if there is a `user`.
+    pub fn connect(&self, user: Option<&str>) -> DirectConnection {
+        let thread = self.random.borrow_mut().below(self.threads.len() as u64);
+        self.threads[thread as usize].connect(user.map(str::to_owned))
     }
 
-    pub fn hub(&self) -> &Hub {
-        &self.backend.hub
+    /// Returns a call's task, which sets `has_written` if the replica applies a write of it.
+    pub fn note_writes<F: Future + 'static>(
+        &self,
+        call: F,
+        has_written: Rc<Cell<bool>>,
+    ) -> impl Future<Output = F::Output> + use<F> {
+        let current = Rc::clone(&self.link.has_written);
+        let mut call = Box::pin(call);
+        poll_fn(move |context| {
+            current.set(Rc::clone(&has_written));
+            call.poll_unpin(context)
+        })
     }
 
     /// False once the node has crashed.
@@ -92,111 +147,98 @@ impl Server {
         self.life == node.life
     }
 
-    /// Lets the services see the node's state during `work`. Returns `None` if it has crashed.
-    pub fn run<T>(&self, node: &Node<impl SimulatedCore>, work: impl FnOnce() -> T) -> Option<T> {
-        let replica = node.replica.as_ref().filter(|_| self.runs_on(node))?;
-        self.backend.state.0.replace(Some(replica.state()?.clone()));
-        self.backend.term.set(replica.term());
-        self.backend.leader.set(replica.leader());
-        let result = work();
-        self.backend.state.0.take();
-        Some(result)
-    }
-
-    /// Returns the request that the last work has made.
-    pub fn take_request(&self) -> Option<ReplicaRequest> {
-        self.backend.request.take()
-    }
-
-    pub fn deliver_changes(&self, node: &Node<impl SimulatedCore>) {
-        let Some(state) = node.replica.as_ref().and_then(|it| it.state()) else { return };
-        let revision = state.watchable_revision();
-        let hub = &self.backend.hub;
-        if self.delivered.replace(revision) != revision && hub.figures().watches > 0 {
-            self.run(node, || while hub.step() {});
+    /// Must be called after each turn of the node. Without a stream, no thread would notice the
+    /// copy before it runs anyway, and most copies are never made.
+    pub fn after_turn(&self, node: &Node<impl SimulatedCore>) {
+        self.is_outdated.set(true);
+        if self.own.hub.figures().feeds > 0 {
+            self.publish(node);
         }
     }
-}
 
-impl Source for LentState {
-    fn look(&self, look: &mut dyn FnMut(&StateMachine)) {
-        self.0.borrow().iter().for_each(look);
+    fn publish(&self, node: &Node<impl SimulatedCore>) {
+        if let Some(replica) = &node.replica
+            && self.is_outdated.replace(false)
+        {
+            self.publisher.publish(ReplicaCopy::of(replica, false));
+            self.own.refresh();
+        }
+    }
+
+    /// Runs the threads for a while. Returns their requests to the replica.
+    pub fn run(&self, node: &Node<impl SimulatedCore>, now: Instant) -> Vec<ReplicaRequest> {
+        self.publish(node);
+        let random = &mut *self.random.borrow_mut();
+        while self.executor.step(now, random) && !random.chance(PREEMPTION_CHANCE) {}
+        self.link.requests.take()
+    }
+
+    /// Returns the time at which the threads have something to do.
+    pub fn next_run(&self, now: Instant) -> Option<Instant> {
+        if !self.executor.has_woken_tasks() {
+            return self.executor.next_timer();
+        }
+        if self.threads.len() == 1 {
+            return Some(now);
+        }
+        let mut random = self.random.borrow_mut();
+        let longest = THREAD_DELAYS[usize::from(random.chance(BUSY_CHANCE))];
+        Some(now + random.duration(Duration::ZERO..longest))
     }
 }
 
-impl Backend for SimBackend {
-    fn ask(&self, request: Request, timeout: Duration) -> Task<Response> {
-        let response = ResponseSlot::default();
-        self.request.set(Some(ReplicaRequest { request, timeout, response: response.clone() }));
-        Box::pin(poll_fn(move |_| response.take().map_or(Poll::Pending, Poll::Ready)))
+#[derive(Clone, Default)]
+struct SimLink {
+    requests: Rc<RefCell<Vec<ReplicaRequest>>>,
+    /// Flag of the call whose task is being polled.
+    has_written: Rc<Cell<Rc<Cell<bool>>>>,
+}
+
+impl ReplicaLink for SimLink {
+    type Read = Uncounted;
+
+    fn ask(&self, request: Request, timeout: Duration) -> LocalBoxFuture<'static, Response> {
+        let (response, received) = oneshot::channel();
+        self.requests.borrow_mut().push(ReplicaRequest { request, timeout, response });
+        let has_written = self.has_written.take();
+        let answered = received.map(move |response| {
+            let response = response.expect("only a crash loses a request");
+            has_written.update(|before| before || matches!(response, Response::Written(_)));
+            response
+        });
+        answered.boxed_local()
     }
 
-    fn look(
-        &self,
-        query: Query,
-        consistency: Consistency,
-        timeout: Duration,
-    ) -> Task<Result<Option<Answer>, Response>> {
-        let confirm =
-            || self.ask(Request::Read { query: Query::Revision.encode(), consistency }, timeout);
-        let confirmation = (consistency == Consistency::Linearizable).then(confirm);
-        let state = self.state.clone();
-        Box::pin(async move {
-            if let Some(confirmation) = confirmation {
-                match confirmation.await {
-                    Response::Answer(_) => {}
-                    refusal => return Err(refusal),
-                }
-            }
-            Ok(state.0.borrow().as_ref().map(|state| state.query(&query)))
-        })
+    /// The model does not check the order of a list of leases.
+    fn lease_ends(&self) -> LocalBoxFuture<'static, Option<Vec<(Duration, LeaseId)>>> {
+        ready(None).boxed_local()
     }
 
-    fn state(&self) -> Option<StateMachine> {
-        self.state.0.borrow().clone()
+    fn begin_read(&self, _: Consistency) -> Uncounted {
+        Uncounted
     }
 
-    fn inspect(&self, look: &mut dyn FnMut(&StateMachine)) {
-        self.state.look(look);
-    }
-
-    fn is_learner(&self) -> bool {
-        false
-    }
-
-    fn leader(&self) -> Option<NodeId> {
-        self.leader.get()
-    }
-
-    fn term(&self) -> Term {
-        self.term.get()
-    }
-
-    fn leases(&self) -> (Revision, Vec<LeaseId>) {
-        let all = self.hub.peek(|state| state.query(&Query::Leases { after: LeaseId(0) }));
-        let Answer { revision, leases, .. } = all.unwrap_or_default();
-        (revision, leases.iter().map(|lease| lease.id).collect())
-    }
-
-    fn identity(&self) -> &Identity {
-        &self.identity
-    }
-
-    fn hub(&self) -> &Rc<Hub> {
-        &self.hub
-    }
+    fn count_refusal_without_leader(&self, _: bool) {}
 
     // Only the services for members and maintenance use the remaining methods.
 
-    fn status(&self) -> ReplicaStatus {
-        ReplicaStatus::nothing()
+    fn status(&self) -> LocalBoxFuture<'static, ReplicaStatus> {
+        pending().boxed_local()
     }
 
-    fn order(&self, _: AdminRequest, _: Duration) -> Task<AdminResult> {
-        Box::pin(pending())
+    fn order(&self, _: AdminRequest, _: Duration) -> LocalBoxFuture<'static, AdminResult> {
+        pending().boxed_local()
     }
 
     fn open_snapshot(&self) -> Result<SnapshotBytes, String> {
         Err("a simulated snapshot has no file".to_owned())
     }
+}
+
+struct Uncounted;
+
+impl CountedRead for Uncounted {
+    fn confirmed(&mut self) {}
+
+    fn ended(self, _: &Result<Option<Answer>, Response>) {}
 }

@@ -4,9 +4,11 @@
 //! and a replica that decides differently from the others diverges.
 //!
 //! Checked when entries are applied, on every replica, against a naive model that follows the log.
-//! It knows only what [runs with users](crate::users) contain: permissions on single keys.
+//! It knows only what [runs with users](crate::users) contain: permissions on single keys. The
+//! `readers` compare reads and watches with the same model.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 
@@ -15,13 +17,13 @@ use kvraft_kv::auth::{AuthOperation, Caller, Envelope, PermissionKind, ROOT};
 use kvraft_kv::{
     Command, Operation, OperationResult, Outcome, Refusal, RequestOp, SessionId, Transaction,
 };
-use kvraft_types::{LogIndex, NodeId};
+use kvraft_types::{LogIndex, NodeId, Revision};
 
 /// Rule that this module checks.
 pub static RULE: Rule = Rule {
     name: "access control",
     section: "docs/security.md",
-    says: "a command is denied if and only if its caller lacks the right at the command's index",
+    says: "a request is denied if and only if its caller lacks the right in the state that serves it",
 };
 
 /// Users and roles after the last entry that any node has applied, and the decisions so far.
@@ -38,6 +40,25 @@ pub struct AccessControl {
     /// True for each command that must be allowed.
     expected: BTreeMap<LogIndex, bool>,
     in_sessions: BTreeMap<(SessionId, u64), bool>,
+    revision: Revision,
+    /// Rights to read after each change of users and roles.
+    periods: Vec<Period>,
+}
+
+#[derive(Debug)]
+struct Period {
+    /// Entry with which it begins, and the store's revision there.
+    index: LogIndex,
+    revision: Revision,
+    /// Users with the keys that each may read. `None` if authentication is disabled.
+    readable: Option<BTreeSet<(String, Bytes)>>,
+}
+
+/// One user's right to read one key, between two changes of users and roles.
+pub struct ReadRight {
+    pub is_granted: bool,
+    /// Revisions that the store had meanwhile.
+    pub revisions: RangeInclusive<Revision>,
 }
 
 impl AccessControl {
@@ -49,9 +70,11 @@ impl AccessControl {
         outcome: Option<&Outcome>,
     ) -> PropertyResult {
         let Envelope { caller, operation, command } = Envelope::open(entry);
+        self.revision = self.revision.max(outcome.map_or(Revision(0), |outcome| outcome.revision));
         if let Some(operation) = operation {
             if self.is_root(&caller) {
                 self.change(operation);
+                self.begin_period(index);
             }
             return Ok(());
         }
@@ -91,6 +114,36 @@ impl AccessControl {
             )),
             _ => Ok(()),
         }
+    }
+
+    /// Returns the right in the state at index `from`, and in all later ones.
+    pub fn read_rights(
+        &self,
+        user: Option<&str>,
+        key: &Bytes,
+        from: LogIndex,
+    ) -> impl Iterator<Item = ReadRight> {
+        let reader = (user.unwrap_or_default().to_owned(), key.clone());
+        let begun = self.periods.partition_point(|period| period.index <= from);
+        (begun..=self.periods.len()).map(move |next| {
+            let period = next.checked_sub(1).map(|position| &self.periods[position]);
+            let readable = period.and_then(|period| period.readable.as_ref());
+            let first = period.map_or(Revision(0), |period| period.revision);
+            let last = self.periods.get(next).map_or(Revision(u64::MAX), |next| next.revision);
+            let is_granted = readable.is_none_or(|readable| readable.contains(&reader));
+            ReadRight { is_granted, revisions: first..=last }
+        })
+    }
+
+    fn begin_period(&mut self, index: LogIndex) {
+        let mut readable = BTreeSet::new();
+        for (user, role) in &self.members {
+            let permissions = self.roles.get(role).into_iter().flatten();
+            let keys = permissions.filter(|(_, kind)| **kind != PermissionKind::Write);
+            readable.extend(keys.map(|(key, _)| (user.clone(), key.clone())));
+        }
+        let readable = self.is_enabled.then_some(readable);
+        self.periods.push(Period { index, revision: self.revision, readable });
     }
 
     fn is_valid(&self, caller: &Caller) -> bool {

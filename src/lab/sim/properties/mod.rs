@@ -29,6 +29,7 @@ pub mod linearizability;
 pub mod log_matching;
 pub mod log_model;
 pub mod progress;
+pub(crate) mod refusals;
 pub mod replica_equality;
 mod rule;
 pub mod soundness;
@@ -80,7 +81,7 @@ pub struct Properties<C: SimulatedCore> {
     pub(crate) committed: state_machine_safety::Committed,
     pub(crate) durability: durability::Promises,
     exactly_once: exactly_once::ExactlyOnce,
-    access_control: access_control::AccessControl,
+    pub(crate) access_control: access_control::AccessControl,
     replica_equality: replica_equality::ReplicaEquality,
 }
 

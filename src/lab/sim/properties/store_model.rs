@@ -31,7 +31,7 @@ static LEASES: Rule = Rule {
     says: "a lease lives for as long as it is kept alive, and its keys end with it",
 };
 
-static WATCHES: Rule = Rule {
+pub(crate) static WATCHES: Rule = Rule {
     name: "watches",
     section: SECTION,
     says: "a watch receives every change, once and in order, or is canceled",

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::Schedule;
 use crate::schedule::{FaultTrigger, OperatorRequest, SimFault};
 use kvraft_consensus::{FaultModel, Lie};
+use kvraft_limits::Limits;
 use kvraft_types::{NodeId, Random};
 
 /// Size of a log segment. A node drops a block that does not fit, and certificates make blocks
@@ -34,6 +35,9 @@ pub(crate) fn adapt(schedule: &mut Schedule) {
     schedule.spares = 0;
     (schedule.setting.lease, schedule.setting.old_programs) = (false, false);
     schedule.setting.segment_bytes = SEGMENT_BYTES;
+    let server = &mut schedule.setting.server;
+    server.max_txn_ops = server.max_txn_ops.min(Limits::DEFAULT.max_txn_ops);
+    server.max_request_bytes = server.max_request_bytes.min(Limits::DEFAULT.max_request_bytes);
     schedule.clients.iter_mut().for_each(|client| client.session = true);
     schedule.faults.retain(|fault| {
         let is_supported = match fault.what {

@@ -18,6 +18,7 @@ use super::*;
 use crate::admission::test_permit;
 use crate::backend::{Identity, SnapshotBytes};
 use crate::kv::Kv;
+use crate::replica_copy::{CopyPublisher, CurrentCopy};
 use crate::response;
 use crate::watch::Hub;
 use kvraft_config::quota::Quota;
@@ -37,6 +38,7 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 struct Node {
     machine: RefCell<StateMachine>,
     identity: Identity,
+    hub: Rc<Hub>,
     /// Number of copies taken of the state.
     copies: Cell<u32>,
 }
@@ -77,7 +79,7 @@ impl Backend for Node {
     fn ask(&self, _: Request, _: Duration) -> LocalBoxFuture<'static, Response> {
         panic!("not used by these tests")
     }
-    fn status(&self) -> ReplicaStatus {
+    fn status(&self) -> LocalBoxFuture<'static, ReplicaStatus> {
         panic!("not used by these tests")
     }
     fn leader(&self) -> Option<NodeId> {
@@ -98,12 +100,17 @@ impl Backend for Node {
     fn open_snapshot(&self) -> Result<SnapshotBytes, String> {
         panic!("not used by these tests")
     }
-    fn leases(&self) -> (Revision, Vec<LeaseId>) {
+    fn leases(&self) -> LocalBoxFuture<'_, (Revision, Vec<LeaseId>)> {
         panic!("not used by these tests")
     }
     fn hub(&self) -> &Rc<Hub> {
-        panic!("not used by these tests")
+        &self.hub
     }
+    fn may_serve(&self) -> bool {
+        true
+    }
+    fn count_refusal_without_leader(&self, _: bool) {}
+    fn refresh(&self) {}
     fn identity(&self) -> &Identity {
         &self.identity
     }
@@ -119,7 +126,9 @@ impl Fixture {
     fn new(keys: usize) -> Fixture {
         let (machine, copies) = (RefCell::new(StateMachine::new()), Cell::new(0));
         let identity = Identity { cluster: ClusterId(1), node: NodeId(1), url: String::new() };
-        let node = Rc::new(Node { machine, identity, copies });
+        let nothing = CurrentCopy::new(CopyPublisher::new(Default::default()).subscribe());
+        let hub = Rc::new(Hub::new(Rc::new(nothing), Default::default()));
+        let node = Rc::new(Node { machine, identity, hub, copies });
         (2..=LATEST_VERSION).for_each(|to| node.apply(Operation::RaiseVersion { to }));
         (0..keys).for_each(|number| node.put(&key(number), &value(number)));
         let (backend, large) = (Rc::clone(&node) as Rc<dyn Backend>, Rc::default());

@@ -39,7 +39,7 @@ impl Server {
 
     /// Passes all incoming connections to `serve`, until the server stops.
     pub async fn serve_by(&self, listener: TcpListener, mut serve: impl FnMut(Accepted)) {
-        let max = self.backend.max_connections().unwrap_or(self.limits.connections);
+        let max = self.limits.connections;
         let connections = &self.connections;
         let mut is_stopping = self.admission.is_stopping.subscribe();
         loop {

@@ -14,7 +14,6 @@ use crate::call_metrics::CallMetrics;
 use crate::gateway::RenderMetrics;
 use crate::query_offload::QueryOffloader;
 use crate::startup_grace::StartupGrace;
-use kvraft_access::ThreadAccess;
 use kvraft_net::connection_limit::{Connection, Connections};
 
 /// Parts of a server through which its thread reaches the node.
@@ -22,7 +21,6 @@ pub struct ThreadParts {
     pub backend: Rc<dyn Backend>,
     pub metrics: RenderMetrics,
     pub native: NativeServer,
-    pub may_serve: Box<dyn Fn() -> bool>,
 }
 
 /// Connection that has been admitted, but is not served yet.
@@ -41,11 +39,11 @@ impl Server {
         let startup_grace = StartupGrace::clone(&self.startup_grace);
         let offloader = QueryOffloader::clone(&self.offloader);
         let connections = Connections::clone(&self.connections);
-        let control = self.access.control.clone();
+        let access = self.access.clone();
         let policy = self.policy.clone();
         let metrics_token = self.metrics_token.clone();
         let clients = self.clients.clone();
-        move |ThreadParts { backend, metrics, native, may_serve }| Server {
+        move |ThreadParts { backend, metrics, native }| Server {
             limits,
             backend,
             admission,
@@ -56,7 +54,7 @@ impl Server {
             policy,
             metrics_token,
             acceptor: Rc::new(acceptor),
-            access: Rc::new(ThreadAccess { control, may_serve }),
+            access,
             native: Some(native),
             gateway_errors,
             connections: Rc::new(connections),

@@ -183,11 +183,6 @@ impl Feed {
         self.hub.pacer.turn(ROUND_BYTES).await;
     }
 
-    /// Same as the wait for memory in [`Feed::wait_for_turn`], for an owner without a task.
-    pub fn waits_for_memory(&mut self) -> bool {
-        self.reads_history_next() && self.lacks_memory() && self.queue.is_empty()
-    }
-
     fn lacks_memory(&mut self) -> bool {
         let batch = &mut self.catch_up_batch;
         if let Some(granted) = batch.awaited_memory.as_mut().and_then(FutureExt::now_or_never) {

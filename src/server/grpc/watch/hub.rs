@@ -124,7 +124,8 @@ enum ScanResult {
 
 /// Makes a hub without watches share `budget` with the other parts of its node.
 pub fn with_budget(hub: Hub, budget: Arc<MemoryBudget>) -> Hub {
-    Hub { history: RefCell::new(HistoryIndex::new(budget.limits.history_step)), budget, ..hub }
+    let history = RefCell::new(HistoryIndex::new(budget.limits.history_step));
+    Hub { history, pacer: Pacer::on(&budget.runtime), budget, ..hub }
 }
 
 impl Hub {
@@ -171,21 +172,20 @@ impl Hub {
         &self.options
     }
 
-    /// Reports the revision of the state machine. Must be called after every turn of the event
-    /// loop. Costs next to nothing if there are no watches or no changes.
-    pub fn moved(&self, revision: Revision) {
-        if self.last_revision.replace(revision) != revision && !self.state.borrow().index.is_empty()
-        {
-            self.wakeup.notify_one();
-        }
-    }
-
-    /// Reports the [generation](kvraft_kv::auth::AuthStore::generation) of the users and
-    /// roles. Must be called after every turn of the event loop.
-    pub fn report_rights(&self, generation: (u64, bool)) {
-        if self.last_rights.replace(generation) != generation {
-            self.rights_changed.notify_waiters();
-        }
+    /// Looks for new revisions, and for changes of the users and roles. Must be called whenever the
+    /// source has changed. Costs next to nothing if there are no watches or no changes.
+    pub fn notice_changes(&self) {
+        self.source.look(&mut |machine| {
+            let revision = machine.watchable_revision();
+            let has_moved = self.last_revision.replace(revision) != revision;
+            if has_moved && !self.state.borrow().index.is_empty() {
+                self.wakeup.notify_one();
+            }
+            let rights = machine.auth().generation();
+            if self.last_rights.replace(rights) != rights {
+                self.rights_changed.notify_waiters();
+            }
+        });
     }
 
     /// Waits until users or roles have changed.
@@ -198,7 +198,7 @@ impl Hub {
         loop {
             self.wakeup.notified().await;
             while self.step() {
-                tokio::task::yield_now().await;
+                self.budget.runtime.yield_now().await;
             }
         }
     }

@@ -6,15 +6,17 @@ use std::time::Duration;
 
 use bytes::Buf;
 use futures::future::{Fuse, FusedFuture, FutureExt};
-use futures::stream::{LocalBoxStream, SelectAll, StreamExt, repeat, select_all, try_unfold};
+use futures::stream::{
+    LocalBoxStream, SelectAll, Stream, StreamExt, repeat, select_all, try_unfold,
+};
 use tokio::sync::mpsc::Permit;
 use tonic::{Code, Status};
 
+use super::hub::Hub;
 use super::range::KeyRange;
 use super::stream::WatchStream;
 use crate::backend::Backend;
 use crate::call::{Call, ClientGone, Replies, TIMEOUT};
-use crate::request_body::RequestBody;
 use crate::response::{Framed, GrpcResponse};
 use kvraft_access::Access;
 use kvraft_kv::auth::Requirement;
@@ -36,58 +38,66 @@ impl WatchService {
         Some(match method {
             "Watch" => {
                 call.stream(async move |incoming, replies| {
-                    serve(self.backend, self.access, incoming, replies).await
+                    let requests = try_unfold(incoming, async |mut body| {
+                        Ok(body.message().await?.map(|request| (request, body)))
+                    });
+                    self.serve(requests, replies, rand::random_range(1.0..1.1)).await
                 })
                 .await
             }
             _ => return None,
         })
     }
-}
 
-/// Serves a stream until the client leaves.
-async fn serve(
-    backend: Rc<dyn Backend>,
-    access: Access,
-    incoming: RequestBody,
-    replies: Replies<Framed>,
-) -> Result<(), Status> {
-    let mut inputs = inputs(incoming, &*backend);
-    let mut stream = WatchStream::new(Rc::clone(&backend), access.clone());
-    let began_without_login = !access.connection.is_enabled();
-    let mut closing = pin!(Fuse::terminated());
-    loop {
-        let has_room = stream.has_room() && closing.is_terminated();
-        tokio::select! {
-            refusal = &mut closing => return Err(refusal),
-            room = ready(&mut stream, &access, &replies) => {
-                let Ok(room) = room else { return Ok(()) };
-                // A client with a password has no token yet. After this error it connects again,
-                // logs in, and resumes its watches.
-                if began_without_login && access.is_denied(Requirement::Login) {
-                    return Err(Status::unavailable("authentication was enabled: log in"));
-                }
-                let messages = stream.next_messages()?;
-                if messages.has_remaining() {
-                    access.count_bytes(|| messages.remaining());
-                    room.send(Ok(messages));
-                } else {
-                    tokio::task::yield_now().await;
-                }
-            }
-            Some(input) = inputs.next(), if has_room => match input {
-                Input::Request(request) => {
-                    let request = request.map_err(with_etcd_message)?;
-                    backend.refresh();
-                    prepare(&access, &request).await;
-                    if let Err(refusal) = stream.handle_request(request) {
-                        closing.set(tokio::time::sleep(CLOSING_TIME).map(|()| refusal).fuse());
+    /// Serves a stream until the client leaves. `stretch` lengthens the interval of its progress
+    /// notifications.
+    pub(crate) async fn serve(
+        self,
+        requests: impl Stream<Item = Result<pb::WatchRequest, Status>> + 'static,
+        replies: Replies<Framed>,
+        stretch: f64,
+    ) -> Result<(), Status> {
+        let WatchService { backend, access } = self;
+        let runtime = &backend.hub().budget.runtime;
+        let mut inputs = inputs(requests, backend.hub(), stretch);
+        let mut stream = WatchStream::new(Rc::clone(&backend), access.clone());
+        let began_without_login = !access.connection.is_enabled();
+        let mut closing = pin!(Fuse::terminated());
+        loop {
+            let has_room = stream.has_room() && closing.is_terminated();
+            tokio::select! {
+                // The room for answers limits the inputs, so they cannot starve the events.
+                biased;
+                refusal = &mut closing => return Err(refusal),
+                Some(input) = inputs.next(), if has_room => match input {
+                    Input::Request(request) => {
+                        let request = request.map_err(with_etcd_message)?;
+                        backend.refresh();
+                        prepare(&access, &request).await;
+                        if let Err(refusal) = stream.handle_request(request) {
+                            closing.set(runtime.sleep(CLOSING_TIME).map(|()| refusal).fuse());
+                        }
+                    }
+                    Input::Tick => stream.tick(),
+                    // The next message begins with the check.
+                    Input::RightsChanged => {}
+                },
+                room = ready(&mut stream, &access, &replies) => {
+                    let Ok(room) = room else { return Ok(()) };
+                    // A client with a password has no token yet. After this error it connects again,
+                    // logs in, and resumes its watches.
+                    if began_without_login && access.is_denied(Requirement::Login) {
+                        return Err(Status::unavailable("authentication was enabled: log in"));
+                    }
+                    let messages = stream.next_messages()?;
+                    if messages.has_remaining() {
+                        access.count_bytes(|| messages.remaining());
+                        room.send(Ok(messages));
+                    } else {
+                        runtime.yield_now().await;
                     }
                 }
-                Input::Tick => stream.tick(),
-                // The next message begins with the check.
-                Input::RightsChanged => {}
-            },
+            }
         }
     }
 }
@@ -103,15 +113,14 @@ enum Input {
 /// Merges the sources of inputs. Each is then polled only after its own wake-up, and not with every
 /// change.
 fn inputs(
-    requests: RequestBody,
-    backend: &dyn Backend,
+    requests: impl Stream<Item = Result<pb::WatchRequest, Status>> + 'static,
+    hub: &Rc<Hub>,
+    stretch: f64,
 ) -> SelectAll<LocalBoxStream<'static, Input>> {
-    let period = backend.progress_interval().mul_f64(rand::random_range(1.0..1.1));
-    let ticks = repeat(period).then(tokio::time::sleep);
-    let rights = repeat(Rc::clone(backend.hub())).then(async |hub| hub.rights_changed().await);
-    let requests = try_unfold(requests, async |mut body| {
-        Ok(body.message().await?.map(|request| (request, body)))
-    });
+    let runtime = hub.budget.runtime.clone();
+    let period = hub.options().progress.mul_f64(stretch);
+    let ticks = repeat(period).then(move |period| runtime.sleep(period));
+    let rights = repeat(Rc::clone(hub)).then(async |hub| hub.rights_changed().await);
     select_all([
         requests.map(Input::Request).boxed_local(),
         ticks.map(|()| Input::Tick).boxed_local(),

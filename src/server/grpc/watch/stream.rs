@@ -4,8 +4,7 @@
 //! earlier messages, the answers to a few requests ([`MAX_PENDING_RESPONSES`]; it does not read
 //! more), and its [`Feed`].
 //!
-//! A stream has neither a socket nor a timer. `service.rs` gives it those of a node, and the
-//! simulator drives it [directly](crate::direct).
+//! A stream has neither a socket nor a timer. `service.rs` gives it both.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
@@ -243,6 +242,7 @@ impl WatchStream {
     pub async fn wait_for_more(&self) {
         while !self.has_more() {
             tokio::select! {
+                biased;
                 () = self.feed.notified() => {}
                 () = self.hub.idle(), if self.progress_target.is_some() => {}
             }
@@ -254,10 +254,6 @@ impl WatchStream {
         if !self.has_other_message() {
             self.feed.wait_for_turn().await;
         }
-    }
-
-    pub fn waits_for_memory(&mut self) -> bool {
-        !self.has_other_message() && self.feed.waits_for_memory()
     }
 
     /// True if the next message has no events from the feed.

@@ -8,6 +8,7 @@ use futures::future::LocalBoxFuture;
 
 use crate::in_flight::{ConnectionShare, InFlightRequests};
 use kvraft_access::LocalReplica;
+use kvraft_grpc::replica_copy::CurrentCopy;
 use kvraft_grpc::watch::Source;
 use kvraft_kv::{Query, StateMachine};
 use kvraft_protocol::{Consistency, Request, Response};
@@ -15,7 +16,7 @@ use kvraft_protocol::{Consistency, Request, Response};
 pub struct NodeReplica {
     pub in_flight: Rc<InFlightRequests>,
     pub share: Rc<ConnectionShare>,
-    pub state: Rc<dyn Source>,
+    pub copy: Rc<CurrentCopy>,
 }
 
 impl LocalReplica for NodeReplica {
@@ -32,7 +33,11 @@ impl LocalReplica for NodeReplica {
         self.ask(Request::Read { query, consistency }, timeout).map(confirmed).boxed_local()
     }
 
+    fn may_serve(&self) -> bool {
+        self.copy.get().may_serve
+    }
+
     fn inspect(&self, look: &mut dyn FnMut(&StateMachine)) {
-        self.state.look(look);
+        self.copy.look(look);
     }
 }

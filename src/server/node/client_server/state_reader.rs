@@ -22,9 +22,9 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
 use crate::in_flight::{ConnectionShare, InFlightRequests, refused};
-use crate::local_reads::pace;
-use crate::read_batcher::ReadBatcher;
 use kvraft_access::{Access, AccessError, Action};
+use kvraft_grpc::copy_backend::pace;
+use kvraft_grpc::read_batcher::ReadBatcher;
 use kvraft_kv::auth::Requirement;
 use kvraft_kv::{Query, StateMachine};
 use kvraft_net::memory_budget::SMALL_BYTES;
@@ -131,20 +131,13 @@ mod tests {
     use crate::inbox::Inbox;
     use kvraft_access::ConnectionAccess;
     use kvraft_consensus::raft::Raft;
+    use kvraft_grpc::replica_copy::{CopyPublisher, CurrentCopy, ReplicaCopy};
     use kvraft_kv::{Command, Operation, RangeRequest, SortTarget};
     use kvraft_net::memory_budget::MemoryBudget;
     use kvraft_net::tls::Remote;
     use kvraft_replica::Event;
 
     const TIMEOUT: Duration = Duration::from_secs(60);
-
-    struct FixedState(StateMachine);
-
-    impl kvraft_grpc::watch::Source for FixedState {
-        fn look(&self, look: &mut dyn FnMut(&StateMachine)) {
-            look(&self.0);
-        }
-    }
 
     fn machine(keys: usize) -> StateMachine {
         let mut machine = StateMachine::new();
@@ -178,10 +171,12 @@ mod tests {
     async fn ask(keys: usize) -> tokio::task::JoinHandle<Response> {
         let inbox = Rc::new(Inbox::<Raft>::default());
         let in_flight = Rc::new(InFlightRequests::new(inbox.clone(), MemoryBudget::new(1 << 30)));
-        let (share, state) = (Rc::default(), Rc::new(FixedState(machine(keys))));
-        let replica = NodeReplica { in_flight: in_flight.clone(), share, state };
-        let connection = ConnectionAccess::new(Rc::default(), replica, "native", Remote::default());
-        let batcher = Rc::new(ReadBatcher::new(in_flight.clone()));
+        let copy = ReplicaCopy { state: Some(machine(keys)), ..ReplicaCopy::default() };
+        let copy = Rc::new(CurrentCopy::new(CopyPublisher::new(copy).subscribe()));
+        let replica = NodeReplica { in_flight: in_flight.clone(), share: Rc::default(), copy };
+        let connection =
+            ConnectionAccess::new(Arc::default(), replica, "native", Remote::default());
+        let batcher = Rc::new(in_flight.read_batcher());
         tokio::task::spawn_local(batcher.clone().run());
         let reads = StateReader::new(in_flight.clone(), batcher);
         let asking = tokio::task::spawn_local(async move {

@@ -2,15 +2,12 @@
 //!
 //! Each has its own runtime, connections and watches, and runs the same services as the replica's
 //! thread does when there are none. Two things pass between it and the replica's thread: batches of
-//! [jobs](link) in both directions, and [copies](replica_copy) of the replica.
+//! [jobs](crate::replica_link) in both directions, and [copies](kvraft_grpc::replica_copy) of the
+//! replica.
 //!
 //! The replica's thread accepts each connection, and gives it to the thread that has the fewest. A
 //! connection that turns out to use the native protocol returns to the replica's thread.
 
-mod backend;
-mod link;
-mod outbox;
-mod replica_copy;
 mod thread;
 
 use std::io;
@@ -19,18 +16,15 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use futures::future::join_all;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{mpsc, oneshot};
 use tokio::task::coop::consume_budget;
 
-use crate::client_metrics::ClientMetrics;
 use crate::node_parts::{AbortOnDrop, NodeParts, spawn};
+use crate::outbox::{self, Batch, Outbox};
+use crate::replica_link::{BackendSettings, ClientJob, ReplicaJob, ReplicaSide};
 use kvraft_grpc::{Accepted, Server};
 use kvraft_peer::WireFormat;
 use kvraft_storage::Disk;
-pub use link::ReplicaSide;
-use link::{ClientJob, ReplicaJob};
-use outbox::{Batch, Outbox};
-use replica_copy::ReplicaCopy;
 use thread::ThreadSetup;
 
 /// Highest default. With more threads, the replica's thread limits the rate of requests anyway.
@@ -65,25 +59,19 @@ impl ClientThreads {
         count: usize,
         node: &NodeParts<C, D>,
         server: &Server,
-        metrics: &ClientMetrics,
-        replica: ReplicaSide,
+        settings: &BackendSettings,
+        replica: &Rc<ReplicaSide>,
     ) -> io::Result<ClientThreads> {
         let mut started = ClientThreads::default();
-        if count == 0 {
-            return Ok(started);
-        }
-        let copies = publish_copies(node);
         for number in 1..=count {
             let (to_client, jobs) = outbox::channel();
             let (to_replica, from_client) = outbox::channel();
             let (stop, stopped) = oneshot::channel();
             let setup = ThreadSetup {
                 create_server: Box::new(server.for_another_thread()),
-                create_hub: Box::new(node.hub.for_another_thread()),
-                metrics: metrics.clone(),
-                identity: replica.backend.identity().clone(),
-                config: node.config.clone(),
-                copies: copies.clone(),
+                create_hub: Box::new(node.reader.hub.for_another_thread()),
+                settings: settings.clone(),
+                copies: node.publisher.subscribe(),
                 jobs,
                 to_replica,
             };
@@ -108,8 +96,8 @@ impl ClientThreads {
         let load = |thread: &&ClientThread| Arc::strong_count(&thread.connections);
         let Some(thread) = self.threads.iter().min_by_key(load) else { return };
         let counted = Arc::clone(&thread.connections);
-        thread.jobs.push(Box::new(move |client| {
-            let serving = Rc::clone(&client.server).serve_accepted(accepted);
+        thread.jobs.push(Box::new(move |server| {
+            let serving = Rc::clone(server).serve_accepted(accepted);
             tokio::task::spawn_local(async move {
                 serving.await;
                 drop(counted);
@@ -140,27 +128,10 @@ impl Drop for ClientThreads {
     }
 }
 
-/// Makes the event loop publish a copy of the replica after each turn.
-fn publish_copies<C: WireFormat, D: Disk + 'static>(
-    node: &NodeParts<C, D>,
-) -> watch::Receiver<Arc<ReplicaCopy>> {
-    let (published, copies) = watch::channel(ReplicaCopy::of(&node.view.replica.borrow(), false));
-    // The replica's parts refer to the inbox, so strong references would form a cycle.
-    let replica = Rc::downgrade(&node.view.replica);
-    let in_flight = Rc::downgrade(&node.in_flight);
-    let publish = move || {
-        if let (Some(replica), Some(in_flight)) = (replica.upgrade(), in_flight.upgrade()) {
-            ReplicaCopy::of(&replica.borrow(), in_flight.is_closed()).publish(&published);
-        }
-    };
-    node.inbox.after_turn.get_or_init(|| Box::new(publish));
-    copies
-}
-
 /// Runs the jobs of one client thread on the replica's thread.
 async fn run_jobs(
     mut batches: mpsc::Receiver<Batch<ReplicaJob>>,
-    replica: ReplicaSide,
+    replica: Rc<ReplicaSide>,
     replies: Rc<Outbox<ClientJob>>,
 ) {
     while let Some(batch) = batches.recv().await {

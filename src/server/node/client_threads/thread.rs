@@ -3,38 +3,28 @@
 use std::future::ready;
 use std::io;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::thread::JoinHandle;
-use std::time::Duration;
 
 use nix::libc;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{mpsc, oneshot};
 use tokio::task::{LocalSet, spawn_local};
 
-use super::backend::{CopyReads, ThreadBackend};
-use super::link::{ClientJob, ClientSide, Link, ReplicaJob};
-use super::outbox::{Batch, Outbox};
-use super::replica_copy::{CurrentCopy, ReplicaCopy};
-use crate::client_metrics::ClientMetrics;
 use crate::event_loop::LINGER;
-use crate::read_batcher::ReadBatcher;
-use kvraft_config::NodeConfig;
+use crate::outbox::{Batch, Outbox};
+use crate::replica_link::{BackendSettings, ClientJob, ReplicaJob, Route};
+use kvraft_grpc::read_batcher::ReadBatcher;
+use kvraft_grpc::replica_copy::{Copies, CopyReader};
 use kvraft_grpc::watch::{Hub, Source};
-use kvraft_grpc::{Backend, Identity, Server, ThreadParts};
+use kvraft_grpc::{Backend, Server, ThreadParts};
 use kvraft_net::pacer::Pacer;
-
-/// Interval at which a thread without requests and watches follows the replica. An old copy keeps
-/// replaced data in memory, but following every turn would wake all threads for each write.
-const IDLE_REFRESH_INTERVAL: Duration = Duration::from_millis(100);
+use kvraft_net::runtime::Runtime;
 
 /// Everything that a new thread gets from the replica's thread.
 pub struct ThreadSetup {
     pub create_server: Box<dyn FnOnce(ThreadParts) -> Server + Send>,
     pub create_hub: Box<dyn FnOnce(Rc<dyn Source>) -> Hub + Send>,
-    pub metrics: ClientMetrics,
-    pub identity: Identity,
-    pub config: NodeConfig,
-    pub copies: watch::Receiver<Arc<ReplicaCopy>>,
+    pub settings: BackendSettings,
+    pub copies: Copies,
     pub jobs: mpsc::Receiver<Batch<ClientJob>>,
     pub to_replica: mpsc::Sender<Batch<ReplicaJob>>,
 }
@@ -56,24 +46,20 @@ impl ThreadSetup {
     }
 
     fn start_tasks(self) {
-        let link = Link(Outbox::new());
-        let copy = Rc::new(CurrentCopy::new(self.copies));
-        let hub = Rc::new((self.create_hub)(copy.clone()));
-        let confirming = link.clone();
-        let batcher = Rc::new(ReadBatcher::through(move |timeout| confirming.confirm(timeout)));
-        spawn_local(link.0.clone().run(self.to_replica));
-        spawn_local(hub.clone().run());
+        let outbox = Outbox::new();
+        let route = Route::OtherThread(outbox.clone());
+        let reader = CopyReader::new(self.copies, self.create_hub);
+        let confirming = route.clone();
+        let batcher = Rc::new(ReadBatcher::through(&Runtime::Tokio, move |timeout| {
+            confirming.call(async move |replica| replica.reads.confirm(timeout).await)
+        }));
+        spawn_local(outbox.run(self.to_replica));
+        spawn_local(reader.hub.clone().run());
+        spawn_local(reader.clone().follow_replica());
         spawn_local(batcher.clone().run());
-        let backend = Rc::new(ThreadBackend {
-            reads: Rc::new(CopyReads { link, copy, batcher, pacer: Pacer::default() }),
-            hub,
-            metrics: Rc::new(self.metrics),
-            identity: self.identity,
-            config: self.config,
-        });
-        let server = Rc::new((self.create_server)(server_parts(&backend)));
-        spawn_local(follow_replica(backend.clone()));
-        spawn_local(run_jobs(self.jobs, ClientSide { backend, server }));
+        let backend = self.settings.backend(route.clone(), reader, batcher, Pacer::default());
+        let server = Rc::new((self.create_server)(server_parts(backend, route)));
+        spawn_local(run_jobs(self.jobs, server));
     }
 }
 
@@ -92,16 +78,13 @@ fn stop_preempting() {
     }
 }
 
-fn server_parts(backend: &Rc<ThreadBackend>) -> ThreadParts {
-    let copy = Rc::clone(&backend.reads.copy);
-    let for_metrics = backend.reads.link.clone();
-    let for_native = backend.reads.link.clone();
+fn server_parts(backend: Rc<dyn Backend>, route: Route) -> ThreadParts {
+    let for_metrics = route.clone();
     ThreadParts {
-        backend: backend.clone(),
-        may_serve: Box::new(move || copy.get().may_serve),
-        metrics: Rc::new(move || for_metrics.call(|replica| ready((replica.metrics)()))),
+        backend,
+        metrics: Rc::new(move || for_metrics.call(|replica| ready((replica.metrics_page)()))),
         native: Rc::new(move |preface, mut stream| {
-            for_native.call(move |replica| {
+            route.call(move |replica| {
                 // Without a free file descriptor, this thread goes on watching the socket.
                 let _ = stream.move_to_this_thread();
                 (replica.native)(preface, stream)
@@ -110,18 +93,8 @@ fn server_parts(backend: &Rc<ThreadBackend>) -> ThreadParts {
     }
 }
 
-async fn run_jobs(mut batches: mpsc::Receiver<Batch<ClientJob>>, client: ClientSide) {
+async fn run_jobs(mut batches: mpsc::Receiver<Batch<ClientJob>>, server: Rc<Server>) {
     while let Some(batch) = batches.recv().await {
-        client.backend.refresh();
-        batch.into_iter().flatten().for_each(|job| job(&client));
-    }
-}
-
-/// Takes new copies when no request does.
-async fn follow_replica(backend: Rc<ThreadBackend>) {
-    let mut published = backend.reads.copy.published.clone();
-    while published.changed().await.is_ok() {
-        backend.refresh();
-        let _ = tokio::time::timeout(IDLE_REFRESH_INTERVAL, backend.hub.until_used()).await;
+        batch.into_iter().flatten().for_each(|job| job(&server));
     }
 }

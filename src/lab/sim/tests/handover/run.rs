@@ -72,6 +72,7 @@ fn settings(bugs: EnabledBug) -> RunSettings {
         founding_version: kvraft_kv::version::LATEST_VERSION,
         lying_disks: false,
         damages_majority: false,
+        server: Default::default(),
         bugs,
         strict: false,
     }

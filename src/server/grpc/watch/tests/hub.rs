@@ -198,7 +198,7 @@ fn a_subscription_receives_new_changes() {
             async move {
                 for number in [500, 3, 501, 4] {
                     store.put(number, 1);
-                    hub.moved(store.revision());
+                    hub.notice_changes();
                     tokio::task::yield_now().await;
                 }
             }

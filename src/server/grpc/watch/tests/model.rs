@@ -192,7 +192,7 @@ fn run_actions(deeds: Vec<ModelAction>) {
             }
             ModelAction::Leave { reader } => readers[reader] = Reader::new(&hub),
         }
-        hub.moved(store.revision());
+        hub.notice_changes();
     }
     while hub.step() {}
     for reader in &mut readers {

@@ -65,7 +65,7 @@ fn progress_notifications_continue_after_the_client_half_closes() {
             assert_eq!(message.header.unwrap().revision, 1);
         }
         store.put(1, 1);
-        hub.moved(store.revision());
+        hub.notice_changes();
         let mut received = next().await;
         while received.events.is_empty() {
             received = next().await;

@@ -381,7 +381,7 @@ fn progress_is_reported_when_all_watches_have_caught_up() {
     assert!(received.iter().rev().skip(1).all(|message| message.watch_id != -1));
     // Writes before the progress request are delivered before its answer.
     client.store.put(1, 1);
-    client.hub.moved(client.store.revision());
+    client.hub.notice_changes();
     client.ask_for_progress();
     assert!(!client.stream.has_more(), "the hub has not run yet");
     let received = client.receive_all();

@@ -28,8 +28,8 @@ use futures::FutureExt;
 use futures::future::LocalBoxFuture;
 use tokio::sync::{Notify, oneshot};
 
-use super::in_flight::{ConnectionShare, InFlightRequests, refused};
 use kvraft_kv::Query;
+use kvraft_net::runtime::Runtime;
 use kvraft_protocol::{Consistency, RefusalReason, Request, Response};
 
 /// Permission to access the state, or the reason for a refusal.
@@ -41,6 +41,7 @@ pub struct ReadBatcher {
     request: Box<dyn Fn(Duration) -> LocalBoxFuture<'static, Confirmation>>,
     waiting: RefCell<Vec<WaitingRead>>,
     notify: Notify,
+    runtime: Runtime,
 }
 
 struct WaitingRead {
@@ -49,28 +50,35 @@ struct WaitingRead {
 }
 
 impl ReadBatcher {
-    /// Creates a queue whose requests go through `in_flight`. Reads are answered only while
-    /// [`ReadBatcher::run`] runs.
-    pub fn new(in_flight: Rc<InFlightRequests>) -> ReadBatcher {
-        // The waiting reads have been admitted already.
-        let share = Rc::new(ConnectionShare::prepaid());
+    /// Creates the queue of the replica's thread, which submits its requests through `ask`. Reads
+    /// are answered only while [`ReadBatcher::run`] runs.
+    pub fn new<F: Future<Output = Response> + 'static>(
+        runtime: &Runtime,
+        ask: impl Fn(Request, Duration) -> F + 'static,
+    ) -> ReadBatcher {
         let query = Query::Revision.encode();
-        ReadBatcher::through(move |timeout| {
+        ReadBatcher::through(runtime, move |timeout| {
             let consistency = Consistency::Linearizable;
             let read = Request::Read { query: query.clone(), consistency };
             let confirmation = |response| match response {
                 Response::Answer(_) => Ok(()),
                 refusal => Err(refusal),
             };
-            in_flight.request(&share, read, timeout).map(confirmation).boxed_local()
+            ask(read, timeout).map(confirmation).boxed_local()
         })
     }
 
-    pub(crate) fn through(
+    /// Creates the queue of a client thread, whose `request` waits in that of the replica's thread.
+    pub fn through(
+        runtime: &Runtime,
         request: impl Fn(Duration) -> LocalBoxFuture<'static, Confirmation> + 'static,
     ) -> ReadBatcher {
-        let request = Box::new(request);
-        ReadBatcher { request, waiting: RefCell::default(), notify: Notify::new() }
+        ReadBatcher {
+            request: Box::new(request),
+            waiting: RefCell::default(),
+            notify: Notify::new(),
+            runtime: runtime.clone(),
+        }
     }
 
     /// Waits until the local state contains everything that was acknowledged before this call.
@@ -81,12 +89,13 @@ impl ReadBatcher {
         let (answer, confirmed) = oneshot::channel();
         self.waiting.borrow_mut().push(WaitingRead { timeout, answer });
         self.notify.notify_one();
-        match tokio::time::timeout(timeout, confirmed).await {
-            Ok(Ok(confirmed)) => confirmed,
-            Ok(Err(_)) => {
-                Err(refused(RefusalReason::Stopping, "this node is stopping; try another node"))
+        let refused = |why, message: &str| Err(Response::Refused { why, message: message.into() });
+        match self.runtime.timeout(timeout, confirmed).await {
+            Some(Ok(confirmed)) => confirmed,
+            Some(Err(_)) => {
+                refused(RefusalReason::Stopping, "this node is stopping; try another node")
             }
-            Err(_) => Err(refused(RefusalReason::TimedOut, "the read was not confirmed in time")),
+            None => refused(RefusalReason::TimedOut, "the read was not confirmed in time"),
         }
     }
 
@@ -113,29 +122,26 @@ mod tests {
     use tokio::task::{LocalSet, yield_now};
 
     use super::*;
-    use crate::inbox::Inbox;
-    use kvraft_consensus::raft::Raft;
-    use kvraft_net::memory_budget::MemoryBudget;
-    use kvraft_replica::Event;
-    use kvraft_types::RequestId;
 
     const TIMEOUT: Duration = Duration::from_secs(5);
 
-    /// Request table without a replica. The test sends the responses.
+    /// Batcher without a replica. The test sends the responses.
     struct Fixture {
-        inbox: Rc<Inbox<Raft>>,
-        in_flight: Rc<InFlightRequests>,
+        asked: Rc<RefCell<Vec<oneshot::Sender<Response>>>>,
         reads: Rc<ReadBatcher>,
     }
 
     impl Fixture {
         fn new() -> Fixture {
-            let inbox = Rc::new(Inbox::<Raft>::default());
-            let in_flight =
-                Rc::new(InFlightRequests::new(inbox.clone(), MemoryBudget::new(1 << 30)));
-            let reads = Rc::new(ReadBatcher::new(in_flight.clone()));
+            let asked = Rc::new(RefCell::new(Vec::new()));
+            let requests = Rc::clone(&asked);
+            let reads = Rc::new(ReadBatcher::new(&Runtime::Tokio, move |_, _| {
+                let (sender, response) = oneshot::channel();
+                requests.borrow_mut().push(sender);
+                response.map(Result::unwrap)
+            }));
             tokio::task::spawn_local(reads.clone().run());
-            Fixture { inbox, in_flight, reads }
+            Fixture { asked, reads }
         }
 
         fn read(&self) -> tokio::task::JoinHandle<Confirmation> {
@@ -144,16 +150,12 @@ mod tests {
         }
 
         /// Returns the requests that have reached the replica.
-        async fn requests(&self) -> Vec<RequestId> {
+        async fn requests(&self) -> Vec<oneshot::Sender<Response>> {
             // Every task that can continue does so.
             for _ in 0..10 {
                 yield_now().await;
             }
-            let asked = |event| match event {
-                Event::Client { ticket, .. } => ticket,
-                other => panic!("{other:?}"),
-            };
-            std::iter::from_fn(|| self.inbox.pop()).map(asked).collect()
+            self.asked.take()
         }
     }
 
@@ -163,19 +165,19 @@ mod tests {
         let test = async {
             let fixture = Fixture::new();
             let early = [fixture.read(), fixture.read(), fixture.read()];
-            let requests = fixture.requests().await;
+            let mut requests = fixture.requests().await;
             assert_eq!(requests.len(), 1);
             // This read began after the request was sent, so the response does not cover it.
             let late = fixture.read();
             assert!(fixture.requests().await.is_empty(), "one at a time");
-            fixture.in_flight.answer(requests[0], Response::Answer(Bytes::new()));
+            requests.remove(0).send(Response::Answer(Bytes::new())).unwrap();
             for read in early {
                 assert_eq!(read.await.unwrap(), Ok(()));
             }
             assert!(!late.is_finished());
-            let requests = fixture.requests().await;
+            let mut requests = fixture.requests().await;
             let why = Response::Unknown("no".to_owned());
-            fixture.in_flight.answer(requests[0], why.clone());
+            requests.remove(0).send(why.clone()).unwrap();
             assert_eq!(late.await.unwrap(), Err(why));
         };
         within.run_until(test).await;
@@ -187,11 +189,13 @@ mod tests {
         let test = async {
             let fixture = Fixture::new();
             let first = fixture.read();
-            assert_eq!(fixture.requests().await.len(), 1);
+            let mut requests = fixture.requests().await;
+            assert_eq!(requests.len(), 1);
             let gone = fixture.read();
             gone.abort();
             let refusal = first.await.unwrap().unwrap_err();
             assert!(matches!(refusal, Response::Refused { why: RefusalReason::TimedOut, .. }));
+            requests.remove(0).send(refusal).unwrap();
             assert!(fixture.requests().await.is_empty());
         };
         within.run_until(test).await;
