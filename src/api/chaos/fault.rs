@@ -2,6 +2,7 @@
 
 pub mod catalog;
 pub mod client;
+mod command;
 mod display;
 pub mod grammar;
 pub mod members;

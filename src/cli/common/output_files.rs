@@ -75,6 +75,9 @@ pub struct OutputFileArgs {
     /// File for the report, which is a single HTML page
     #[arg(long, value_name = "FILE")]
     pub report: Option<PathBuf>,
+    /// File for the verdict as JUnit XML
+    #[arg(long, value_name = "FILE")]
+    pub junit: Option<PathBuf>,
 }
 
 /// Returns the directory for runs on a cluster.
@@ -112,6 +115,9 @@ fn follow_link(path: PathBuf) -> PathBuf {
 pub struct OutputFiles {
     pub history: PathBuf,
     pub report: PathBuf,
+    pub junit: Option<PathBuf>,
+    /// Directory of the run, unless both the history and the report are elsewhere.
+    pub directory: Option<PathBuf>,
     /// Lock that keeps other runs from removing the directory of this one.
     _lock: Option<File>,
 }
@@ -119,7 +125,7 @@ pub struct OutputFiles {
 impl OutputFiles {
     /// Selects the paths in `files` or else a new directory below `runs`.
     pub fn choose(files: &OutputFileArgs, runs: &Path, seed: u64) -> Result<OutputFiles, Failure> {
-        let OutputFileArgs { history, report } = files;
+        let OutputFileArgs { history, report, junit } = files;
         let own = match (history, report) {
             (Some(_), Some(_)) => PathBuf::new(),
             _ => create_run_directory(runs, seed)?,
@@ -131,14 +137,17 @@ impl OutputFiles {
         };
         let history = or(history, "history.jsonl");
         let report = or(report, "report.html");
-        Ok(OutputFiles { history, report, _lock })
+        let directory = own.is_dir().then_some(own);
+        Ok(OutputFiles { history, report, junit: junit.clone(), directory, _lock })
     }
 
-    /// Checks the report's path, and returns the writer of the history. Its buffer is small, so
+    /// Checks the paths of the reports, and returns the writer of the history. Its buffer is small, so
     /// that the file follows the run closely.
     pub fn create_history(&self) -> Result<Box<dyn Write>, Failure> {
         check_writable(&self.report, FileKind::Report)?;
-        Ok(Box::new(BufWriter::new(create(&self.history, FileKind::History)?)))
+        let history = create(&self.history, FileKind::History)?;
+        self.junit.iter().try_for_each(|path| create(path, FileKind::Junit).map(drop))?;
+        Ok(Box::new(BufWriter::new(history)))
     }
 }
 
@@ -250,7 +259,7 @@ mod tests {
     #[test]
     fn a_run_in_progress_keeps_its_directory() {
         let runs = tempfile::tempdir().unwrap();
-        let none = OutputFileArgs { history: None, report: None };
+        let none = OutputFileArgs { history: None, report: None, junit: None };
         let begin = |seed| OutputFiles::choose(&none, runs.path(), seed).unwrap();
         let first = begin(0);
         (1..KEPT_RUNS as u64 + 3).for_each(|seed| drop(begin(seed)));

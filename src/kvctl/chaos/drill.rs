@@ -8,14 +8,14 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 
 use crate::experiment::impact::{ClientImpact, other_violations};
 use crate::experiment::no_room;
-use crate::experiment::{Terminal, Wording};
+use crate::experiment::{Terminal, Wording, exit_code};
 use kvraft_chaos::NodeSelector;
 use kvraft_cli::Global;
 use kvraft_cli::common::interrupt::Interrupt;
 use kvraft_cli::common::job::{Job, Needs};
 use kvraft_cli::common::output_files::{self, OutputFileArgs, OutputFiles};
 use kvraft_cli::common::units::{self, short_duration};
-use kvraft_cli::failure::{CommandResult, Exit, Failure};
+use kvraft_cli::failure::{CommandResult, Failure};
 use kvraft_cli::output::{self, Format};
 use kvraft_config::ClusterDirectory;
 use kvraft_supervisor::consent::Consent;
@@ -29,7 +29,7 @@ use kvraft_trial::drill::{
 use kvraft_trial::experiment::Experiment;
 use kvraft_trial::experiment::cluster::RunningCluster;
 use kvraft_trial::experiment::watchdog::SupervisorWatchdog;
-use kvraft_trial::{Trial, TrialOptions, TrialRecording, TrialVerdict};
+use kvraft_trial::{Trial, TrialOptions, TrialRecording};
 use kvraft_types::Random;
 
 /// Practise repairing an unknown failure, and see how well it went
@@ -189,6 +189,7 @@ async fn conduct(
         tokio::task::spawn_local(notice_on_enter(faults.notice()));
     }
     let wording = Wording {
+        command: "kvctl chaos drill",
         // The text is constant, so that it does not reveal when the failure begins.
         running: Some(Box::new(|_| "the drill is running".to_owned())),
         ending: Some("the drill is over; reading every key through every node"),
@@ -201,15 +202,13 @@ async fn conduct(
     let observed = terminal.run(experiment, &mut interrupt).await?;
     let no_fault = || Failure::failed("the drill's fault never began");
     let score = observed.faults.score().ok_or_else(no_fault)?;
-    let repaired = score.mended_seconds.is_some();
     observed.faults.remains().into_iter().for_each(output::warn);
-    let judgement = terminal.judge(observed.observations, Duration::MAX, &mut interrupt).await?;
+    let mut judgement =
+        terminal.check(observed.observations, Duration::MAX, &mut interrupt).await?;
+    // The score's verdict is that on the data alone.
     let cost = ClientImpact::of(&judgement);
-    let code = match cost.verdict {
-        TrialVerdict::Valid if repaired => 0,
-        TrialVerdict::Unknown if repaired => Exit::Undecided as u8,
-        _ => Exit::Violated as u8,
-    };
+    judgement.add_finding(score.finding());
+    terminal.write_reports(&judgement)?;
     match global.output {
         Format::Json => output::json(&DrillJson {
             score: &score,
@@ -225,7 +224,7 @@ async fn conduct(
             output::line(format!("report: {}", output_files.report.display()))?;
         }
     }
-    Ok(code)
+    Ok(exit_code(judgement.result.verdict))
 }
 
 fn choose_subject(

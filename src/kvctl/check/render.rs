@@ -186,12 +186,6 @@ fn print_violations(printed: &CheckJson<'_>) -> Result<(), Failure> {
     print_known_bugs(printed)
 }
 
-/// Prints the contradiction of one subject, and the known bugs among all.
-pub fn print_violation_of(subject: Option<usize>, printed: &CheckJson<'_>) -> Result<(), Failure> {
-    printed.violation_of(subject).into_iter().try_for_each(print_violation)?;
-    print_known_bugs(printed)
-}
-
 impl<'a> CheckJson<'a> {
     pub fn violation_of(&self, subject: Option<usize>) -> Option<&ViolationJson<'a>> {
         self.violations.iter().find(|found| Some(found.subject) == subject)

@@ -6,14 +6,10 @@ use kvraft_scenario::Finding;
 use kvraft_trial::exposure::Untested;
 use kvraft_trial::known_bugs::BugMatches;
 use kvraft_trial::properties::PropertyStatus;
-use kvraft_trial::summary::{Guarantee, Summary};
+use kvraft_trial::summary::Guarantee;
 
 /// Width of the longest name and a gap. The sentences of a valid run then fit into 80 columns.
 const NAME_WIDTH: usize = 19;
-
-pub fn print_guarantees(summary: &Summary) -> Result<(), Failure> {
-    summary.guarantees.iter().map(guarantee_row).try_for_each(output::styled_line)
-}
 
 pub fn guarantee_row(Guarantee { name, status, sentence, .. }: &Guarantee) -> String {
     let mark = match status {

@@ -6,6 +6,7 @@ pub mod guarantees;
 pub mod impact;
 pub mod start;
 mod terminal;
+pub mod verdict;
 
 use std::time::Duration;
 

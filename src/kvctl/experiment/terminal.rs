@@ -3,6 +3,8 @@
 use std::cell::RefCell;
 use std::time::Duration;
 
+use super::verdict::junit;
+use crate::check::render::write_junit;
 use kvraft_advice::Command;
 use kvraft_cli::Global;
 use kvraft_cli::common::interrupt::Interrupt;
@@ -22,6 +24,8 @@ type RunningText<'a> = Box<dyn Fn(Option<String>) -> String + 'a>;
 /// Words with which a command describes its experiment. The default is silent.
 #[derive(Default)]
 pub struct Wording<'a> {
+    /// Heading of the reports.
+    pub command: &'a str,
     pub running: Option<RunningText<'a>>,
     /// Text of the spinner after the faults.
     pub ending: Option<&'static str>,
@@ -74,7 +78,7 @@ impl<'a> Terminal<'a> {
         self.end_stage(experiment.run(self, async || interrupt.signalled().await).await)
     }
 
-    /// Checks the history, and writes the report.
+    /// Checks the history, and writes the reports.
     pub async fn judge(
         &self,
         record: TrialRecording,
@@ -82,11 +86,11 @@ impl<'a> Terminal<'a> {
         interrupt: &mut Interrupt,
     ) -> Result<Judgement, Failure> {
         let judgement = self.check(record, timeout, interrupt).await?;
-        self.write_report(&judgement)?;
+        self.write_reports(&judgement)?;
         Ok(judgement)
     }
 
-    /// Checks the history, for a caller that adds to the verdict before the report.
+    /// Checks the history, for a caller that adds to the verdict before the reports.
     pub async fn check(
         &self,
         record: TrialRecording,
@@ -99,9 +103,13 @@ impl<'a> Terminal<'a> {
         self.end_stage(judged.await)
     }
 
-    pub fn write_report(&self, judgement: &Judgement) -> Result<(), Failure> {
+    pub fn write_reports(&self, judgement: &Judgement) -> Result<(), Failure> {
         let Some(files) = self.files else { return Ok(()) };
-        let page = report::page(judgement, &files.history.display().to_string());
+        if let Some(path) = &files.junit {
+            write_junit(&junit::report(judgement, self.wording.command), path)?;
+        }
+        let page =
+            report::page(judgement, self.wording.command, &files.history.display().to_string());
         output_files::write(&files.report, FileKind::Report, &page)
     }
 

@@ -182,6 +182,12 @@ impl Sim {
         let defaults = SimulationOptions::default();
         if let Some(path) = &self.scenario {
             let scenario = crate::chaos::load(path, unsupported_steps)?;
+            for step in scenario.steps.iter().filter(|step| step.is_live_only) {
+                output::note(format!(
+                    "line {} is live only, and left out: {}",
+                    step.line, step.text
+                ));
+            }
             return Ok(kvraft_sim::swarm::options_for(scenario));
         }
         let duration = self.duration.unwrap_or(defaults.duration);

@@ -63,7 +63,7 @@ pub struct Upgrade {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     stop_after: Option<u16>,
     /// Run no clients, which would write below verify/
-    #[arg(long, conflicts_with_all = ["history", "report"])]
+    #[arg(long, conflicts_with_all = ["history", "report", "junit"])]
     no_load: bool,
     /// Time limit for each member to become ready again
     #[arg(long, default_value = "60s", value_name = "TIME", value_parser = parse_positive_duration)]

@@ -68,6 +68,7 @@ pub async fn run(
     let wording = Wording {
         running: Some(Box::new(Option::unwrap_or_default)),
         ending: Some("reading every key through every member"),
+        command: "kvctl cluster upgrade",
         prints_steps: true,
         ..Wording::default()
     };

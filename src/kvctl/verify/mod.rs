@@ -6,9 +6,8 @@
 mod faults;
 mod new_cluster;
 mod own_keys;
-mod render;
-mod screen;
-mod timeline;
+mod progress;
+mod scenario_file;
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -16,24 +15,27 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use futures::future::OptionFuture;
+use serde::Serialize;
 
 use self::faults::{Remote, Target};
 use self::new_cluster::NewCluster;
-use crate::check::{CheckResult, render as checked};
 use crate::experiment::accept::AcceptArgs;
 use crate::experiment::no_room;
+use crate::experiment::verdict::{Verdict, VerdictJson};
 use crate::experiment::{Terminal, Wording, exit_code, on_new_cluster, start};
 use kvraft_chaos::FaultKind;
 use kvraft_checker::judge;
 use kvraft_cli::Global;
 use kvraft_cli::common::interrupt::Interrupt;
 use kvraft_cli::common::job::{Job, Needs};
-use kvraft_cli::common::output_files::{self, FileKind, OutputFileArgs, OutputFiles};
+use kvraft_cli::common::output_files::{
+    self, FileKind, OutputFileArgs, OutputFiles, check_writable,
+};
 use kvraft_cli::common::temporary_cluster::TemporaryCluster;
 use kvraft_cli::common::units;
 use kvraft_cli::common::{browser, health};
 use kvraft_cli::failure::{CommandResult, Exit, Failure};
-use kvraft_cli::output::{self, Progress};
+use kvraft_cli::output::{self, Format, Progress};
 use kvraft_config::retention::Retention;
 use kvraft_config::{ClusterDirectory, Home};
 use kvraft_consensus::Algorithm;
@@ -51,7 +53,7 @@ use kvraft_trial::experiment::{End, Experiment};
 use kvraft_trial::nemesis::random_faults::{RandomFaultOptions, RandomFaults, Selection};
 use kvraft_trial::users::{LOGIN_FILE, UserTrial};
 use kvraft_trial::workload::with_default;
-use kvraft_trial::{Trial, TrialOptions, Workload, WorkloadKind, WorkloadReads};
+use kvraft_trial::{Trial, TrialCheck, TrialOptions, Workload, WorkloadKind, WorkloadReads};
 use kvraft_types::Random;
 
 /// Inject random faults while clients use the cluster, and verify its guarantees
@@ -118,7 +120,8 @@ Unless the cluster is temporary, liar, compact and member need --yes, and with -
 do disk and power-cut. Without --yes, default leaves them out.
 
 Without --history and --report, both files are written to the cluster's directory (verify/…), or
-with --up to .verify/… next to the clusters. The files of the last five runs are kept.
+with --up to .verify/… next to the clusters. So is scenario.toml, which repeats the faults in
+`kvctl chaos run` or `kvctl sim --scenario`. The files of the last five runs are kept.
 `kvctl check HISTORY` checks a history again, and explains one violation of each kind.
 
 Exit codes: 0 valid; 4 a contradiction, or a failed expectation (no recovery, a lease that survives
@@ -141,9 +144,9 @@ leaders: leaderships, first_term, last_term,
 leaderless_seconds, nodes: node, seconds; casualties: leader_changes, node_starts,
 snapshots_installed (a lower bound: an install right before a crash may be missed),
 snapshots_installed_under_watches (on a node with an open watch); expectations: name,
-held (yes, no, unknown), detail; check: as in kvctl check, and known_bug in a violation that matches
+held (yes, no, unknown), detail; checks (the same); check: as in kvctl check, and known_bug in a violation that matches
 one; known_bugs: name, summary, issue, fixed_in, accepted, note; history: path, lines, xxh3; report,
-check_again; rare_states: name, reached (how often), needs; reason (null if valid),
+check_again, saved_scenario; rare_states: name, reached (how often), needs; reason (null if valid),
 first_violation_seconds; guarantees: name, status (held, violated, unknown), sentence; not_tested
 and not_injected: name, why; exposure: cut_off_reads, power_cuts, during_faults (by property);
 users_faults: what, began_seconds, ended_seconds")]
@@ -183,9 +186,9 @@ pub struct Verify {
     /// Open the report in a browser
     #[arg(long)]
     pub open: bool,
-    /// File for the verdict as JUnit XML
+    /// File for the run's faults as a scenario, for `chaos run` and `sim --scenario`
     #[arg(long, value_name = "FILE")]
-    pub junit: Option<PathBuf>,
+    pub save: Option<PathBuf>,
     /// Time limit for checking; keys that are not checked by then are unknown
     #[arg(long, default_value = "5m", value_name = "TIME",
           value_parser = units::parse_positive_duration)]
@@ -206,6 +209,13 @@ pub enum ReadConsistencyArg {
     Stale,
 }
 
+#[derive(Serialize)]
+struct VerifyJson<'a> {
+    #[serde(flatten)]
+    verdict: VerdictJson<'a>,
+    expectations: &'a [TrialCheck],
+}
+
 /// Time allowed for the cluster to become ready before the trial.
 const READY_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -223,10 +233,8 @@ impl Verify {
     ) -> Result<(OutputFiles, Box<dyn Write>), Failure> {
         let files = OutputFiles::choose(&self.files, runs, seed)?;
         output::note(format!("seed {seed}, history in {}", files.history.display()));
+        self.save.iter().try_for_each(|path| check_writable(path, FileKind::Scenario))?;
         let history = files.create_history()?;
-        self.junit
-            .iter()
-            .try_for_each(|path| output_files::create(path, FileKind::Junit).map(drop))?;
         Ok((files, history))
     }
 
@@ -262,29 +270,25 @@ impl Verify {
         }
     }
 
-    /// Prints the verdict, writes it as JUnit XML and opens its report on request.
+    /// Prints the verdict, and opens its report on request.
     async fn show(
         &self,
         global: &Global,
         judgement: &Judgement,
         output_files: &OutputFiles,
         end: End,
+        saved_scenario: Option<&Path>,
     ) -> Result<(), Failure> {
-        let Judgement { record, result, statistics, summary, .. } = judgement;
-        let checked = CheckResult::of(judgement);
-        if let Some(path) = &self.junit {
-            checked::write_junit(&render::junit(&checked, record, statistics), path)?;
+        let mut verdict = Verdict::new(judgement, output_files, end);
+        verdict.saved_scenario = saved_scenario;
+        match global.output {
+            Format::Json => {
+                let expectations = &judgement.record.checks;
+                output::json(&VerifyJson { verdict: verdict.to_json(), expectations })?;
+            }
+            Format::Name => output::verbatim(judgement.result.verdict.name())?,
+            Format::Table => verdict.print_text()?,
         }
-        let summary = render::TrialSummary {
-            record,
-            verdict: result.verdict,
-            summary,
-            statistics,
-            checked,
-            output_files,
-            interrupted: end == End::Interrupted,
-        };
-        summary.print(global)?;
         if self.open {
             browser::open_file(&output_files.report).await;
         }
@@ -309,8 +313,7 @@ impl Verify {
             consent: Consent::of(&ClusterDirectory::at(&status.directory)?, self.yes),
             keeps_history: cluster_config(status)
                 .is_some_and(|it| it.storage.history == Retention::All),
-            trusts_clocks: cluster_config(status)
-                .is_some_and(|it| it.timings.lease_clock_error_millis.is_some()),
+            trusts_clocks: has_lease_reads(status),
             is_own: self.cluster.up && engine::of_status(status).supports(Feature::NodeSettings),
             remote: global.cluster().hosts().map(|hosts| Remote { can_inject: hosts.can_inject() }),
         };
@@ -379,6 +382,7 @@ async fn verify(
     let status = supervisor.status().await?;
     let algorithm = status.consensus();
     let workload = command.workload(algorithm)?;
+    let has_lease_reads = has_lease_reads(&status);
     let mut selection = command.select_faults(global, &supervisor, &status).await?;
     let is_up_to_seed = selection.owns_cluster && command.faults == ["default"];
     if is_up_to_seed {
@@ -432,7 +436,7 @@ async fn verify(
         let wording = Wording {
             ending: Some("healing the faults and reading every key through every node"),
             has_faults: true,
-            ..render::progress(trial.history_handle(), command.duration)
+            ..progress::wording(trial.history_handle(), command.duration)
         };
         let faults = RandomFaults::start(&cluster, fault_options, trial.history_handle());
         let experiment = Experiment { load: trial, faults, watchdog: Some(watchdog) };
@@ -446,6 +450,9 @@ async fn verify(
     let (terminal, observed) = observed?;
     let mut record = observed.observations;
     record.checks.extend(user_checks.into_iter().flatten());
+    let saved =
+        command.save.clone().or(files.directory.as_ref().map(|run| run.join("scenario.toml")));
+    saved.iter().try_for_each(|path| scenario_file::save(&record, has_lease_reads, path))?;
     let judgement = terminal.judge(record, command.check_timeout, interrupt).await?;
     // Add the verdict to the cluster's history and metrics. A cluster that is gone has neither.
     if let Ok(supervisor) = SupervisorClient::connect(&address).await
@@ -453,8 +460,12 @@ async fn verify(
     {
         output::warn(format!("cannot add the verdict to the cluster's history: {error}"));
     }
-    command.show(global, &judgement, &files, observed.end).await?;
+    command.show(global, &judgement, &files, observed.end, saved.as_deref()).await?;
     Ok(exit_code(judgement.result.verdict))
+}
+
+fn has_lease_reads(status: &ClusterStatus) -> bool {
+    cluster_config(status).is_some_and(|config| config.timings.lease_clock_error_millis.is_some())
 }
 
 async fn start_users(

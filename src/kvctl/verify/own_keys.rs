@@ -1,7 +1,7 @@
 //! `kvctl verify` on a cluster that somebody else runs: no faults, and only keys of its own.
 
 use super::faults::SETS;
-use super::{Verify, render};
+use super::{Verify, progress};
 use crate::experiment::no_room;
 use crate::experiment::{Terminal, Wording, exit_code};
 use kvraft_cli::Global;
@@ -60,7 +60,7 @@ pub async fn run(
     let trial = Trial::start_on_foreign(cluster, options);
     let wording = Wording {
         ending: Some("reading every key through every node"),
-        ..render::progress(trial.history_handle(), command.duration)
+        ..progress::wording(trial.history_handle(), command.duration)
     };
     let terminal = Terminal::new(global, wording, Some(&files)).accepting(command.accept.bugs());
     let faults = NoFaults { duration: command.duration, clock: trial.history_handle().clone() };
@@ -71,7 +71,7 @@ pub async fn run(
     let mut record = observed.observations;
     record.checks.push(TrialCheck::new("clean-up", cleaned));
     let judgement = terminal.judge(record, command.check_timeout, &mut interrupt).await?;
-    command.show(global, &judgement, &files, observed.end).await?;
+    command.show(global, &judgement, &files, observed.end, None).await?;
     Ok(exit_code(judgement.result.verdict))
 }
 

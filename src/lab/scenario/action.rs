@@ -2,6 +2,7 @@
 //! request in that of `kvctl`.
 
 use std::collections::BTreeMap;
+use std::{fmt, slice};
 
 use super::command_line::{CommandLine, SelectorParser};
 use super::diagnostic::Diagnostic;
@@ -73,6 +74,28 @@ pub enum AdminStep {
     Defragment {
         nodes: Vec<NodeSelector>,
     },
+}
+
+/// Formats the request as a step has it.
+impl fmt::Display for AdminStep {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (command, nodes): (_, &[_]) = match self {
+            AdminStep::Kill { nodes } => ("node kill", nodes),
+            AdminStep::Restart { nodes } => ("node restart", nodes),
+            AdminStep::Stop { nodes } => ("node stop", nodes),
+            AdminStep::Start { nodes } => ("node start", nodes),
+            AdminStep::Transfer { to } => ("leader transfer", to.as_slice()),
+            AdminStep::Add { learner: false } => ("member add", &[]),
+            AdminStep::Add { learner: true } => ("member add --learner", &[]),
+            AdminStep::Promote { node } => ("member promote", slice::from_ref(node)),
+            AdminStep::Remove { node } => ("member remove", slice::from_ref(node)),
+            AdminStep::Snapshot => ("snapshot now", &[]),
+            AdminStep::Compact => ("compact", &[]),
+            AdminStep::Defragment { nodes } => ("defrag", nodes),
+        };
+        let nodes = Vec::from_iter(nodes.iter().map(ToString::to_string)).join(",");
+        f.write_str(format!("{command} {nodes}").trim_end())
+    }
 }
 
 impl StepAction {

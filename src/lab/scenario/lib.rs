@@ -47,7 +47,7 @@ pub use diagnostic::{Diagnostic, Source};
 pub use evaluate::{ExpectationResult, Finding, evaluate};
 pub use kvraft_text::{diagnostic, spanned};
 pub use model::{ExpectationScope, Scenario, Step, Workload};
-pub use parse::read;
+pub use parse::{MAX_DURATION, read};
 pub use scheduler::{ClusterObservation, StepScheduler};
 pub use timeline::{Answered, Timeline};
 pub use workload_kind::{UnknownWorkload, WorkloadKind};

@@ -8,7 +8,7 @@ use super::command_line::{CommandLine, Mentions};
 use super::expectation::Expectation;
 use super::program::CallCondition;
 use super::spanned::SpannedText;
-use super::trigger::Trigger;
+use super::trigger::{Condition, Trigger};
 use super::workload_kind::WorkloadKind;
 use kvraft_chaos::Flap;
 
@@ -75,6 +75,8 @@ pub struct Step {
     /// Duration of a fault. Without one, the fault lasts until it is healed.
     pub lasts: Option<Duration>,
     pub flap: Option<Flap>,
+    /// True if the simulator leaves the step out.
+    pub is_live_only: bool,
     /// Expectations for the time while the fault lasts.
     pub expect: Vec<Expected>,
     /// Expectations for the time after that.
@@ -82,6 +84,29 @@ pub struct Step {
 }
 
 impl Step {
+    /// Returns a step that begins at a fixed time, and is in no file yet.
+    pub fn at(time: Duration, action: StepAction, text: String) -> Step {
+        Step {
+            at: 0..0,
+            line: 0,
+            trigger: Trigger { condition: Condition::At(time), wait: Duration::ZERO },
+            calls: None,
+            action,
+            text,
+            lasts: None,
+            flap: None,
+            is_live_only: false,
+            expect: Vec::new(),
+            then: Vec::new(),
+        }
+    }
+
+    /// Returns the time at which it is due, if that is fixed.
+    pub fn start(&self) -> Option<Duration> {
+        let Condition::At(time) = self.trigger.condition else { return None };
+        Some(time + self.trigger.wait)
+    }
+
     /// Returns the command under which reports list the step. The action cannot tell: `loss 1%
     /// delay 5ms` and `delay 5ms loss 1%` have the same one.
     pub fn command(&self) -> &str {

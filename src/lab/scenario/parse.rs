@@ -21,7 +21,7 @@ const MAX_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum pause of a client. With a longer one, the client would do too little.
 const MAX_PAUSE: Duration = Duration::from_secs(1);
 /// Maximum duration of a scenario.
-const MAX_DURATION: Duration = Duration::from_secs(3_600);
+pub const MAX_DURATION: Duration = Duration::from_secs(3_600);
 
 /// Parses a scenario. Returns all errors in the order of the file.
 pub fn read(source: Source<'_>) -> Result<Scenario, Vec<Diagnostic>> {
@@ -195,6 +195,7 @@ fn step<'t>(
     });
     let lasts = fields.time("for");
     let flap = fields.parsed("flap", "two durations, as in \"2s/500ms\"", str::parse);
+    let is_live_only = fields.boolean("live_only").unwrap_or(false);
     let texts = fields.texts("expect");
     let expect = expected(source, texts, &mut nested);
     let texts = fields.texts("then");
@@ -218,6 +219,7 @@ fn step<'t>(
         text: text.map_or_else(String::new, |text| text.text),
         lasts: lasts.map(|(lasts, _)| lasts),
         flap: flap.map(|(flap, _)| flap),
+        is_live_only,
         expect,
         then,
     }

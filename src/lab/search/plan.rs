@@ -228,16 +228,10 @@ impl fmt::Display for Fault {
 impl PlannedFault {
     fn to_step(&self) -> Step {
         Step {
-            at: 0..0,
-            line: 0,
             trigger: Trigger { condition: Condition::Next, wait: whole_millis(self.start.wait) },
             calls: self.start.calls.clone(),
-            action: self.fault.to_action(),
-            text: self.fault.to_string(),
             lasts: self.lasts.map(whole_millis),
-            flap: None,
-            expect: Vec::new(),
-            then: Vec::new(),
+            ..Step::at(Duration::ZERO, self.fault.to_action(), self.fault.to_string())
         }
     }
 }

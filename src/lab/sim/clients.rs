@@ -32,6 +32,9 @@ use kvraft_protocol::{Consistency, Request};
 use kvraft_requests::messages::native;
 use kvraft_types::{Instant, LogIndex, NodeId, Random, RequestId, Revision};
 
+/// Stands for the client in the ID of a request that none of these has sent.
+pub(crate) const NO_CLIENT: usize = 0xff;
+
 /// All clients and the histories of their operations.
 #[derive(Debug)]
 pub struct Clients {

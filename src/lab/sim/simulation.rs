@@ -220,14 +220,15 @@ impl<C: SimulatedCore> Simulation<C> {
         until: Instant,
         mut done: impl FnMut(&mut Simulation<C>) -> bool,
     ) -> Result<bool, PropertyViolation> {
+        let max_steps = STEPS_PER_MINUTE * (1 + self.schedule.duration.as_secs() / 60);
         while let Some(Reverse((at, _, scheduled))) = self.queue.peek().copied() {
             if at > until {
                 break;
             }
             self.queue.pop();
             self.now = at;
-            if self.steps >= MAX_STEPS {
-                let how = format!("the run exceeded {MAX_STEPS} events:\n{}", self.describe());
+            if self.steps >= max_steps {
+                let how = format!("the run exceeded {max_steps} events:\n{}", self.describe());
                 return Err(PropertyViolation { rule: &progress::RULE, how });
             }
             self.dispatch(scheduled)?;
@@ -415,8 +416,8 @@ impl<C: SimulatedCore> Simulation<C> {
     }
 }
 
-/// Maximum number of events. A run that exceeds it is caught in a loop.
-const MAX_STEPS: u64 = 3_000_000;
+/// Maximum number of events for each minute of faults. A run that exceeds it is caught in a loop.
+const STEPS_PER_MINUTE: u64 = 3_000_000;
 
 /// Active fault and the nodes it affects.
 #[derive(Clone, Debug)]

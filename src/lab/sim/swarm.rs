@@ -295,7 +295,7 @@ fn scenario_schedule(
         stale: 0.0,
         operations: u64::MAX,
     };
-    Schedule {
+    let mut schedule = Schedule {
         seed,
         nodes: scenario.nodes,
         spares: scenario.joins(),
@@ -306,7 +306,13 @@ fn scenario_schedule(
         users: false,
         hosts: false,
         scenario: Some(Arc::clone(scenario)),
+    };
+    if scenario.workloads.iter().any(|kind| kind.needs_etcd_api()) {
+        let tireless = |plan| ClientPlan { operations: u64::MAX, ..plan };
+        schedule.clients.extend([(); ETCD_CLIENTS].map(|()| tireless(etcd_client(random))));
+        schedule.setting.server.threads = random.below(4) as u8;
     }
+    schedule
 }
 
 fn setting(random: &mut Random, options: &SimulationOptions) -> RunSettings {

@@ -4,6 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::SimulatedCore;
+use crate::clients::NO_CLIENT;
 use crate::coverage::CoverageEvent;
 use crate::etcd_api::server::{ReplicaRequest, Server};
 use crate::properties::PropertyResult;
@@ -14,9 +15,6 @@ use kvraft_types::{Instant, RequestId};
 
 /// Time after which the threads of a paused node look again.
 const PAUSE_POLL_INTERVAL: Duration = Duration::from_millis(20);
-
-/// Stands for the client in the ID of a thread's request. No client has this index.
-const NO_CLIENT: usize = 0xff;
 
 impl<C: SimulatedCore> Simulation<C> {
     pub(crate) fn run_threads(&mut self, node: usize) -> PropertyResult {

@@ -195,13 +195,18 @@ impl Disturbances {
         own: &[InjectedFault],
         operated: &[Range<u64>],
     ) -> bool {
-        let hits_process = |it: &&TimedFault| {
-            action.kind.lasts() && !it.fault.effects_on(action.node).is_enforced_by_node()
-        };
-        let faults = self.faults.values().filter(hits_process).map(|it| it.period.clone());
         let requests = own.iter().filter(|it| it.id.is_none() && it.kinds.is_empty());
-        let requests = requests.map(|it| it.begun..it.ended).chain(operated.iter().cloned());
-        faults.chain(requests).any(|cause| widened(&cause).contains(&action.period.start))
+        let mut requests = requests.map(|it| it.begun..it.ended).chain(operated.iter().cloned());
+        self.is_caused_by_fault(action)
+            || requests.any(|request| widened(&request).contains(&action.period.start))
+    }
+
+    pub fn is_caused_by_fault(&self, action: &TimedAction) -> bool {
+        let explains = |TimedFault { fault, period }: &TimedFault| {
+            !fault.effects_on(action.node).is_enforced_by_node()
+                && widened(period).contains(&action.period.start)
+        };
+        action.kind.lasts() && self.faults.values().any(explains)
     }
 }
 

@@ -94,6 +94,7 @@ pub mod rare_states;
 mod reader;
 pub mod recorder;
 mod recovery;
+pub mod replay_steps;
 mod replicas;
 pub mod report;
 pub mod run;

@@ -64,7 +64,7 @@ function head() {
   const about = `${many(data.operations.count, "operation")} on ` +
     `${many(data.keys_judged, "key")}, ${many(injected, "fault")} in ${time(statistics.seconds)}.`;
   return [
-    element("div", { class: "top" }, element("h1", null, "kvctl verify"),
+    element("div", { class: "top" }, element("h1", null, data.command),
       element("span", null, `cluster ${data.cluster.name} · seed ${data.seed} · ${when} UTC`)),
     element("section", { class: `card ${data.verdict}` },
       element("div", { class: "verdict" }, element("span", { class: "badge" }, data.verdict),
@@ -77,7 +77,7 @@ function expectations() {
   if (data.expectations.length === 0) return null;
   const looks = { yes: {}, no: { class: "broken" }, unknown: { class: "unseen" } };
   const item = ({ text, line, held, measured }) =>
-    element("li", looks[held], element("b", null, text), ` (line ${line}): ${measured}`);
+    element("li", looks[held], element("b", null, text), `${line ? ` (line ${line})` : ""}: ${measured}`);
   return card(element("h2", null, "Expectations"),
     element("ul", { class: "checks" }, ...data.expectations.map(item)));
 }
@@ -619,7 +619,7 @@ function timeline() {
     keys);
 }
 
-document.title = `${data.verdict}: kvctl verify, seed ${data.seed}`;
+document.title = `${data.verdict}: ${data.command}, seed ${data.seed}`;
 document.getElementById("main").replaceChildren(...[...head(), expectations(), timeline(),
   guarantees(), violations(), tiles(), ...figures()].filter((it) => it !== null));
 draw();

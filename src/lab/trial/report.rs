@@ -41,6 +41,7 @@ const MAX_SHOWN: usize = 60;
 
 #[derive(Serialize)]
 struct ReportData<'a> {
+    command: &'a str,
     verdict: TrialVerdict,
     seed: u64,
     began_unix_millis: u64,
@@ -100,9 +101,9 @@ struct ReportedViolation<'a> {
     known_bug: Option<&'a BugMatch>,
 }
 
-/// Returns the whole page. `path` is the location of the history.
-pub fn page(judgement: &Judgement, path: &str) -> String {
-    let data = data(judgement, path);
+/// Returns the whole page. `command` is its heading, and `path` the location of the history.
+pub fn page(judgement: &Judgement, command: &str, path: &str) -> String {
+    let data = data(judgement, command, path);
     // The data contains nothing that JSON cannot represent, so this does not fail.
     let json = serde_json::to_string(&data).unwrap_or_default().replace('<', "\\u003c");
     let (before, after) = TEMPLATE.split_once("/*DATA*/").unwrap_or((TEMPLATE, ""));
@@ -110,7 +111,7 @@ pub fn page(judgement: &Judgement, path: &str) -> String {
     [&before.replace("/*STYLE*/", STYLE), json.as_str(), between, SCRIPT, end].concat()
 }
 
-fn data<'a>(judgement: &'a Judgement, path: &str) -> ReportData<'a> {
+fn data<'a>(judgement: &'a Judgement, command: &'a str, path: &str) -> ReportData<'a> {
     let Judgement { record, result, known_bugs: known, details, statistics, summary, .. } =
         judgement;
     let history = record.history();
@@ -142,6 +143,7 @@ fn data<'a>(judgement: &'a Judgement, path: &str) -> ReportData<'a> {
     let reported = violations.iter().map(|it| reported_violation(history, &lanes, it, cited(it)));
     let reported = reported.collect();
     ReportData {
+        command,
         verdict: result.verdict,
         seed: record.seed,
         began_unix_millis: record.began_unix_millis,

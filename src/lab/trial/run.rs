@@ -24,6 +24,7 @@ use super::node_endpoints::NodeEndpoints;
 use super::quota::QuotaGuard;
 use super::rare_states::{SnapshotSource, rare_states};
 use super::recorder::Recorder;
+use super::replay_steps::ReplaySteps;
 use super::verdict::{self, ClusterDescription, TrialRecording};
 use super::workload::Workload;
 use kvraft_checker::history::message::{Id, Note};
@@ -282,6 +283,14 @@ impl Trial {
         checks.extend(faults.unfired);
         checks.extend(quota_guard.try_join_next().and_then(Result::ok));
         let ids = Vec::from_iter(nodes.iter().map(|it| it.node));
+        let leaderships = monitor.seen();
+        let replay = ReplaySteps {
+            disturbances: &disturbances,
+            requests: &faults.requests,
+            nodes: ids.clone(),
+            has_leader: !leaderships.is_empty(),
+            end: worked.as_nanos() as u64,
+        };
         let coverage = Coverage {
             exposure: Exposure::of(&recording.history, &disturbances, &ids),
             missed_faults: [
@@ -309,7 +318,8 @@ impl Trial {
             watches: seen,
             recording,
             injected_faults: [faults.injected, users_faults].concat(),
-            leaderships: monitor.seen(),
+            steps: replay.collect(),
+            leaderships,
             disruptions,
             checks,
         })

@@ -71,6 +71,7 @@ pub(crate) fn record(events: &[Event]) -> TrialRecording {
             trouble: None,
         },
         injected_faults: Vec::new(),
+        steps: Vec::new(),
         leaderships: Vec::new(),
         rare_states: Vec::new(),
         first_broken_check: None,
@@ -103,7 +104,7 @@ fn html(record: &TrialRecording, result: &TrialResult) -> String {
     let bugs = Default::default();
     let details = Default::default();
     let judgement = Judgement::new(record.clone(), result.clone(), bugs, details, Duration::ZERO);
-    super::report::page(&judgement, "/h.jsonl")
+    super::report::page(&judgement, "kvctl verify", "/h.jsonl")
 }
 
 fn page(record: &TrialRecording) -> (TrialVerdict, String) {

@@ -19,7 +19,7 @@ use kvraft_checker::history::History;
 use kvraft_checker::judge::{Subject, SubjectVerdict};
 use kvraft_config::etcd::Version;
 use kvraft_control::{ClusterStatus, NodeState};
-use kvraft_scenario::ExpectationResult;
+use kvraft_scenario::{ExpectationResult, Step};
 use kvraft_supervisor::engine;
 use kvraft_types::NodeId;
 
@@ -85,6 +85,8 @@ pub struct TrialRecording {
     pub watches: Option<WatchObservations>,
     pub recording: RecordedHistory,
     pub injected_faults: Vec<InjectedFault>,
+    /// Steps of a scenario that repeats the faults.
+    pub steps: Vec<Step>,
     pub leaderships: Vec<Leadership>,
     /// Disruptions of the nodes.
     pub disruptions: Disruptions,

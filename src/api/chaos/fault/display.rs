@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use super::command::list;
 use super::*;
 
 impl fmt::Display for FaultId {
@@ -76,9 +77,6 @@ impl fmt::Display for Fault {
 
 impl fmt::Display for FaultSpec {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let list = |whos: &[NodeSelector]| {
-            whos.iter().map(NodeSelector::to_string).collect::<Vec<_>>().join(",")
-        };
         match self {
             FaultSpec::Partition { groups } => {
                 let groups: Vec<_> = groups.iter().map(|group| list(group)).collect();
@@ -98,10 +96,7 @@ impl fmt::Display for FaultSpec {
                 write!(f, "{policy}")?;
                 match links {
                     Links::All => write!(f, " on all links"),
-                    Links::These(links) => {
-                        let links: Vec<_> = links.iter().map(LinkSelector::to_string).collect();
-                        write!(f, " on {}", links.join(","))
-                    }
+                    Links::These(links) => write!(f, " on {}", list(links)),
                 }
             }
         }

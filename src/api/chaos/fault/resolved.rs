@@ -22,7 +22,7 @@ fn selectors(nodes: impl IntoIterator<Item = NodeId>) -> Vec<NodeSelector> {
 
 impl Fault {
     /// Returns a request that has the effect of this fault, and names no role.
-    pub(super) fn resolved_spec(&self) -> FaultSpec {
+    pub fn resolved_spec(&self) -> FaultSpec {
         let has_role = |list: &[NodeSelector]| list.iter().any(is_role);
         match &self.spec {
             FaultSpec::Partition { groups } if has_role(&groups.concat()) => {

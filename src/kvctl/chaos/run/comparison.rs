@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use super::render::{ScenarioRunJson, print_text, to_json};
+use super::render::{ScenarioRunJson, print_text, to_json, verdict};
 use super::{Run, ScenarioRunResult, run_on_new_cluster, temporary_config};
 use kvraft_cli::Global;
 use kvraft_cli::common::interrupt::Interrupt;
@@ -29,8 +29,11 @@ pub async fn run(
     scenario: &Scenario,
     interrupt: &mut Interrupt,
 ) -> CommandResult {
-    if command.files.history.is_some() || command.files.report.is_some() {
-        return Err(Failure::usage("--history and --report need a single --consensus"));
+    if [&command.files.history, &command.files.report, &command.files.junit]
+        .into_iter()
+        .any(Option::is_some)
+    {
+        return Err(Failure::usage("--history, --report and --junit need a single --consensus"));
     }
     let configs = command.consensus.iter().map(|it| temporary_config(global, scenario, *it));
     let mut results = Vec::new();
@@ -51,8 +54,12 @@ pub async fn run(
     }
     match global.output {
         Format::Json => {
-            let runs = command.consensus.iter().zip(&results);
-            let runs = runs.map(|(it, result)| RunJson { consensus: *it, run: to_json(result) });
+            let verdicts = Vec::from_iter(results.iter().map(verdict));
+            let runs = command.consensus.iter().zip(&results).zip(&verdicts);
+            let runs = runs.map(|((consensus, run), verdict)| RunJson {
+                consensus: *consensus,
+                run: to_json(&run.result, verdict),
+            });
             output::json(&ComparisonJson { runs: runs.collect() })?;
         }
         Format::Name => results.iter().try_for_each(|it| output::verbatim(it.verdict().name()))?,

@@ -69,12 +69,12 @@ Exit codes: 0 all expectations held; 4 an expectation failed, a step never began
 contradictory; 5 something could not be checked; 2 the scenario is invalid or does not fit this
 cluster; 130 interrupted, without a violation so far.
 
-JSON fields: schema_version, scenario, seed, verdict (valid, violation, unknown), interrupted,
-steps: line, text, began_seconds, ended_seconds; never_began: line, why; expectations: line, text,
-held (yes, no, unknown), measured; checks: name, held, detail, and known_bugs (as in kvctl verify);
-told: seconds, what; history: path, lines, xxh3; report; reason. With two algorithms:
-schema_version, runs: consensus and these fields; the exit code is that of the worse verdict. With
---list: schema_version, scenarios (names).")]
+JSON fields: those of kvctl verify, such as schema_version, seed, verdict (valid, violation,
+unknown), reason, interrupted, checks, known_bugs, history and report; scenario; steps: line, text,
+began_seconds, ended_seconds; never_began: line, why; expectations: line, text, held (yes, no,
+unknown), measured; told: seconds, what. With two algorithms: schema_version, runs: consensus and
+these fields; the exit code is that of the worse verdict. With --list: schema_version, scenarios
+(names).")]
 pub struct Run {
     /// Scenario to run: a file, or the name of a built-in one
     #[arg(value_name = "FILE", required = true)]
@@ -304,7 +304,13 @@ async fn run_scenario(
     let trial = Trial::start(&cluster, options).await?;
     let clock = trial.history_handle();
     let faults = ScenarioFaults::start(&scenario, &supervisor, command.yes, login, clock).await?;
-    let wording = Wording { prints_steps: true, has_faults: true, ..Wording::default() };
+    let command_line = format!("kvctl chaos run {}", scenario.name);
+    let wording = Wording {
+        command: &command_line,
+        prints_steps: true,
+        has_faults: true,
+        ..Wording::default()
+    };
     let terminal =
         Terminal::new(global, wording, Some(&output_files)).accepting(command.accept.bugs());
     let experiment = Experiment { load: trial, faults, watchdog: Some(watchdog) };
@@ -315,7 +321,7 @@ async fn run_scenario(
     }
     let judgement = terminal.check(record, CHECK_TIMEOUT, interrupt).await?;
     let result = observed.faults.evaluate(judgement, observed.end);
-    terminal.write_report(&result.judgement)?;
+    terminal.write_reports(&result.judgement)?;
     drop(terminal);
     Ok(ScenarioRunResult { result, output_files })
 }

@@ -1,14 +1,18 @@
 //! Operators' requests, which are repeated until they succeed.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::RESTART_DELAY;
 use crate::SimulatedCore;
+use crate::clients::NO_CLIENT;
 use crate::properties::{PropertyResult, PropertyViolation};
 use crate::scenario_state::{PendingStep, RollingRestart, SimScenarioRunner};
 use crate::schedule::{OperatorRequest, Target};
 use crate::simulation::{ScheduledEvent, Simulation};
 use kvraft_chaos::{Effects, NodeSelector, select_nodes};
+use kvraft_kv::{Command, Operation};
+use kvraft_protocol::Request;
 use kvraft_scenario::action::{AdminStep, StepAction};
 use kvraft_types::NodeId;
 
@@ -83,17 +87,31 @@ impl<C: SimulatedCore> Simulation<C> {
             AdminStep::Promote { node } | AdminStep::Remove { node } => {
                 one(*node).map(|node| runner.pending_steps.push(pending(Some(node))))
             }
-            AdminStep::Snapshot => {
-                for id in view.all {
-                    self.send_admin_request(OperatorRequest::Snapshot {
-                        target: Target::Node(id),
-                    })?;
-                }
-                Ok(())
-            }
-            AdminStep::Compact | AdminStep::Defragment { .. } => Ok(()),
+            AdminStep::Snapshot => Ok(self.take_snapshots(view.all)?),
+            // A node of kvraft defragments by taking a snapshot.
+            AdminStep::Defragment { nodes } => match select_nodes(&view, nodes, C::FAULT_MODEL) {
+                Ok(nodes) => Ok(self.take_snapshots(nodes)?),
+                Err(why) => Err(why),
+            },
+            AdminStep::Compact => Ok(self.compact()?),
         };
         Ok(planned.err())
+    }
+
+    fn take_snapshots(&mut self, nodes: BTreeSet<NodeId>) -> PropertyResult {
+        let snapshot = |id| OperatorRequest::Snapshot { target: Target::Node(id) };
+        nodes.into_iter().try_for_each(|id| self.send_admin_request(snapshot(id)))
+    }
+
+    /// Asks the leader once to discard the history before its last revision.
+    fn compact(&mut self) -> PropertyResult {
+        let leader = self.leader();
+        let state = self.nodes[leader].replica.as_ref().and_then(|replica| replica.state());
+        let Some(revision) = state.map(|state| state.revision()) else { return Ok(()) };
+        let command =
+            Command { session: None, operation: Operation::Compact { revision } }.encode();
+        let ticket = self.clients.next_request_id(NO_CLIENT);
+        self.ask(leader, ticket, Request::Write { command }, RETRY_INTERVAL).map(drop)
     }
 
     /// Ends the process of a node, which the supervisor starts again.

@@ -16,41 +16,45 @@ use crate::properties::{PropertyResult, PropertyViolation};
 use crate::scenario_state::SimScenarioRunner;
 use crate::schedule::CrashLoss;
 use crate::simulation::{ScheduledEvent, Simulation};
+use kvraft_chaos::catalog::Symptom;
 use kvraft_chaos::link::Policy;
 use kvraft_chaos::{Effects, Fault, FaultId, FaultSpec, FaultTable, Injection};
-use kvraft_scenario::action::{AdminStep, StepAction};
+use kvraft_scenario::action::StepAction;
 use kvraft_scenario::{Diagnostic, Scenario, Step};
 use kvraft_storage::DiskFaultPolicy;
-use kvraft_types::NodeId;
+use kvraft_types::{Instant, NodeId};
 
 /// Period of a CPU limit in milliseconds. A limited node is paused for the rest of each period.
 const PERIOD: u64 = 100;
 
 /// Returns an error for each step that the simulator does not support.
 pub fn unsupported_steps(scenario: &Scenario) -> Vec<Diagnostic> {
-    let why = |step: &Step| match &step.action {
-        _ if step.needs_program() => Some("it runs no program of yours"),
-        StepAction::Fault(FaultSpec::Node { fault, .. }) => unsupported_reason(&fault.effects()),
-        StepAction::Admin(AdminStep::Compact | AdminStep::Defragment { .. }) => {
-            Some("its nodes do not serve etcd's API")
-        }
-        StepAction::ClientFault(_) => Some("it has no named clients"),
-        _ => None,
-    };
     let refusal = |step: &Step| {
         let error = Diagnostic::new(
             step.at.clone(),
-            format!("not supported in the simulator: {}", why(step)?),
+            format!("not supported in the simulator: {}", unsupported_reason(step)?),
         );
         Some(error.help(match step.needs_program() {
             true => "run it with your program: kvctl chaos test --scenario FILE -- COMMAND",
-            false => "run it on a real cluster: kvctl chaos run FILE",
+            false => {
+                "run it on a real cluster with `kvctl chaos run FILE`, or add live_only = true"
+            }
         }))
     };
-    scenario.steps.iter().filter_map(refusal).collect()
+    scenario.steps.iter().filter(|step| !step.is_live_only).filter_map(refusal).collect()
 }
 
-fn unsupported_reason(effects: &Effects) -> Option<&'static str> {
+/// Returns why the simulator cannot perform a step, or `None` if it can.
+pub fn unsupported_reason(step: &Step) -> Option<&'static str> {
+    match &step.action {
+        _ if step.needs_program() => Some("it runs no program of yours"),
+        StepAction::Fault(FaultSpec::Node { fault, .. }) => unsupported_effect(&fault.effects()),
+        StepAction::ClientFault(_) => Some("it has no named clients"),
+        _ => None,
+    }
+}
+
+fn unsupported_effect(effects: &Effects) -> Option<&'static str> {
     // This pattern names every effect, so that a new one cannot be forgotten here.
     let Effects {
         memory_bytes,
@@ -236,6 +240,10 @@ impl<C: SimulatedCore> Simulation<C> {
 
     fn end_on_nodes(&mut self, runner: &mut SimScenarioRunner, fault: &Fault) -> PropertyResult {
         self.story.record(self.now, || format!("— fault ends: {fault}"));
+        if fault.spec.lets_clients_see(Symptom::ShortLeases) {
+            let since = Instant::from_millis(fault.since_millis);
+            self.clients.transcript.clock_gains(since, self.now);
+        }
         runner.kills.remove(&fault.id);
         for index in runner.throttled.remove(&fault.id).unwrap_or_default() {
             self.end_effects(index, &[Effect::Pause])?;

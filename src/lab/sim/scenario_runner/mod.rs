@@ -20,7 +20,7 @@ use super::properties::{PropertyResult, PropertyViolation};
 use super::scenario_state::SimScenarioRunner;
 use super::simulation::{ScheduledEvent, Simulation};
 use kvraft_chaos::ClusterView;
-use kvraft_scenario::action::{AdminStep, StepAction};
+use kvraft_scenario::action::StepAction;
 use kvraft_scenario::{ClusterObservation, Step, StepScheduler};
 use kvraft_types::{Instant, LogIndex, NodeId};
 
@@ -152,6 +152,11 @@ impl<C: SimulatedCore> Simulation<C> {
         index: usize,
         step: &Step,
     ) -> Result<Option<String>, PropertyViolation> {
+        if step.is_live_only {
+            self.story.record(self.now, || format!("— left out: {}", step.text));
+            runner.timeline.ended(index, self.now.since(runner.began.unwrap_or_default()));
+            return Ok(None);
+        }
         let node = |id: NodeId| &self.nodes[(id.0 - 1) as usize];
         let is_running = |id| node(id).replica.is_some() && node(id).paused == 0;
         let is_stopped = |id| node(id).held_down > 0;
@@ -161,9 +166,7 @@ impl<C: SimulatedCore> Simulation<C> {
         };
         match &action {
             // `unsupported_steps` reports these.
-            StepAction::ClientFault(_)
-            | StepAction::ServiceFault(_)
-            | StepAction::Admin(AdminStep::Compact | AdminStep::Defragment { .. }) => {}
+            StepAction::ClientFault(_) | StepAction::ServiceFault(_) => {}
             StepAction::Nothing => {}
             StepAction::Heal => {
                 self.story.record(self.now, || "— all faults are healed".to_owned());

@@ -41,7 +41,9 @@ use super::workload::Workload;
 use kvraft_config::Address;
 use kvraft_control::{ControlError, SupervisorClient};
 use kvraft_failure::Failure;
+use kvraft_scenario::{ExpectationResult, Finding};
 use kvraft_supervisor::launch::{self, Until};
+use kvraft_text::units::short_duration;
 use kvraft_types::Random;
 
 /// Time limit for the cluster to become ready before a drill.
@@ -106,6 +108,17 @@ pub struct Score {
     pub mended_seconds: Option<f64>,
     pub deeds: Vec<OperatorAction>,
     pub needless: usize,
+}
+
+impl Score {
+    /// Returns the expectation of every drill, for its verdict.
+    pub fn finding(&self) -> Finding {
+        let (held, measured) = match self.mended_seconds.map(Duration::from_secs_f64) {
+            Some(time) => (ExpectationResult::Yes, format!("after {}", short_duration(time))),
+            None => (ExpectationResult::No, format!("{} was not repaired", self.fault)),
+        };
+        Finding { text: "repaired in time".to_owned(), line: 0, held, measured }
+    }
 }
 
 /// Drill of either kind, as its command sees it.

@@ -85,7 +85,7 @@ impl Judgement {
     }
 
     /// One broken expectation is a violation, and an unknown result is never valid.
-    pub(crate) fn add_finding(&mut self, finding: Finding) {
+    pub fn add_finding(&mut self, finding: Finding) {
         let Finding { text, measured, .. } = &finding;
         match finding.held {
             ExpectationResult::Yes => {}

@@ -115,6 +115,7 @@ pub struct FaultLog {
     pub injected: Vec<InjectedFault>,
     /// Further periods in which the run has acted on nodes or members as an operator would.
     pub operated: Vec<Range<u64>>,
+    pub requests: Vec<crate::replay_steps::TimedRequest>,
     /// Leaders that the source of the faults has seen.
     pub leaders: Vec<Leadership>,
     /// Whether they were healed, if the results are to say so.

@@ -10,8 +10,10 @@ use tokio::time::{Instant, sleep};
 use super::extra_voter::ExtraVoter;
 use super::{InjectedFault, RETRY_DELAY, Shared};
 use crate::maintenance::Target;
+use kvraft_chaos::NodeSelector;
 use kvraft_chaos::catalog::LastingChange;
 use kvraft_control::{ClusterStatus, ControlError, SupervisorClient};
+use kvraft_scenario::action::AdminStep;
 use kvraft_types::NodeId;
 
 /// Time limit for a compaction, a defragmentation or a transfer, with default timings.
@@ -96,8 +98,14 @@ impl Shared {
         let target =
             async || Target::new(planned.node, &self.status().await?, &self.credentials, timeout);
         match planned.kind {
-            AdminFaultKind::Compact => target().await?.compact(planned.keep).await,
-            AdminFaultKind::Defrag => target().await?.defragment().await,
+            AdminFaultKind::Compact => {
+                self.note(AdminStep::Compact);
+                target().await?.compact(planned.keep).await
+            }
+            AdminFaultKind::Defrag => {
+                self.note(AdminStep::Defragment { nodes: vec![NodeSelector::Node(planned.node)] });
+                target().await?.defragment().await
+            }
             AdminFaultKind::Member => self.add_and_remove_voter(planned).await,
         }
     }

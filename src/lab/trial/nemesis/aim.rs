@@ -15,6 +15,7 @@ use crate::leader_monitor::Leadership;
 use crate::maintenance::Target;
 use kvraft_chaos::{FaultSpec, NodeSelector};
 use kvraft_control::{ClusterStatus, ControlError, NodeClient, NodeState, NodeStatus, Role, State};
+use kvraft_scenario::action::AdminStep;
 use kvraft_types::{NodeId, Random, Term};
 
 /// Time after which a sequence continues without its moment, with default timings.
@@ -119,18 +120,19 @@ impl Aim<'_> {
                 nemesis.sleep(time).await;
             }
             Step::Snapshot(limit) => {
-                let _ = timeout(limit, forced_snapshots::discard_logs(&self.before)).await;
+                let _ = timeout(limit, forced_snapshots::discard_logs(nemesis, &self.before)).await;
             }
             Step::Burst => self.burst().await,
             Step::SnapshotDuringBurst => {
                 let snapshot = async {
                     sleep(REQUEST_TIMEOUT / 2).await;
-                    forced_snapshots::discard_logs(&self.before).await;
+                    forced_snapshots::discard_logs(nemesis, &self.before).await;
                 };
                 tokio::join!(self.burst(), snapshot);
             }
             Step::Compact => {
                 if let Ok(leader) = self.leader_as_target() {
+                    nemesis.note(AdminStep::Compact);
                     let _ = leader.compact(0).await;
                 }
             }

@@ -31,10 +31,12 @@ use super::credentials::ClientCredentials;
 use super::history_handle::{ClockFaultGuard, HistoryHandle};
 use super::injected_fault::InjectedFault;
 use super::leader_monitor::Leadership;
+use super::replay_steps::TimedRequest;
 use kvraft_chaos::catalog::Symptom;
 use kvraft_chaos::{Fault, FaultId, Injection};
 use kvraft_config::Address;
 use kvraft_control::{ControlError, SupervisorClient};
+use kvraft_scenario::action::AdminStep;
 
 /// Time for which a refused fault is retried. For example, a fault that targets the leader is
 /// refused while there is none.
@@ -65,6 +67,7 @@ struct Shared {
     history_handle: HistoryHandle,
     stopped: watch::Receiver<bool>,
     injected: RefCell<Vec<InjectedFault>>,
+    requests: RefCell<Vec<TimedRequest>>,
     /// Leaders that sequences have waited for. Some lead too briefly for the monitor to see them.
     leaders: RefCell<Vec<Leadership>>,
     /// Clock faults that are still active when the nemesis stops.
@@ -94,6 +97,7 @@ impl Nemesis {
             history_handle: history_handle.clone(),
             stopped,
             injected: RefCell::default(),
+            requests: RefCell::default(),
             leaders: RefCell::default(),
             clock_faults: RefCell::default(),
         });
@@ -157,6 +161,11 @@ impl Shared {
                 join_all(admin_faults.iter().map(|planned| self.run_admin_fault(planned))),
             );
         }
+    }
+
+    /// Records a request for the scenario of the run.
+    fn note(&self, request: AdminStep) {
+        self.requests.borrow_mut().push((self.history_handle.now(), request));
     }
 
     async fn heal_except(&self, kept: &[FaultId]) -> Result<(), ControlError> {

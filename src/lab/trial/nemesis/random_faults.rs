@@ -99,9 +99,6 @@ impl RandomFaults {
         let config = cluster_config(&cluster.status);
         let mut forced_snapshots = JoinSet::new();
         let is_allowed = yes || config.as_ref().is_some_and(|config| !config.protected);
-        if is_allowed && !selection.kinds.is_empty() && cluster.can_force_snapshots() {
-            forced_snapshots.spawn_local(forced_snapshots::run(cluster.supervisor.clone()));
-        }
         let mut plan = NemesisPlan::new(seed, &selection.kinds, &members)
             .with_timings(&config.map(|config| config.timings).unwrap_or_default())
             .with_admin_kinds(&selection.admin_kinds);
@@ -112,6 +109,9 @@ impl RandomFaults {
         let owner = format!("verify, seed {seed}");
         let credentials = cluster.credentials.clone();
         let nemesis = Nemesis::start(plan, &supervisor, owner, yes, clock, credentials);
+        if is_allowed && !selection.kinds.is_empty() && cluster.can_force_snapshots() {
+            forced_snapshots.spawn_local(forced_snapshots::run(nemesis.shared.clone()));
+        }
         RandomFaults { nemesis, options, supervisor, clock: clock.clone(), forced_snapshots }
     }
 }
@@ -147,6 +147,7 @@ impl Faults for RandomFaults {
             requested: kinds.chain(admin_kinds.iter().map(|kind| (kind.name(), 1))).collect(),
             omitted: self.options.selection.omitted.clone(),
             injected: self.nemesis.injected_faults(),
+            requests: self.nemesis.shared.requests.take(),
             leaders: self.nemesis.shared.leaders.take(),
             healing: Some(check_healing(healed, &self.supervisor).await),
             ..FaultLog::default()

@@ -86,6 +86,17 @@ impl NodeBehaviour for ClockFault {
         Effects { clock: Some(*self), ..Effects::default() }
     }
 
+    fn commands(&self, nodes: &str) -> Vec<String> {
+        vec![match self {
+            ClockFault::Jump { millis } => format!("clock jump {nodes} {millis}ms"),
+            ClockFault::Drift { rate } => format!("clock drift {nodes} {rate}"),
+            ClockFault::Stop => format!("clock stop {nodes}"),
+            ClockFault::Strobe { millis, every_millis } => {
+                format!("clock strobe {nodes} {millis}ms --every {every_millis}ms")
+            }
+        }]
+    }
+
     fn details(&self) -> String {
         self.to_string()
     }

@@ -142,6 +142,12 @@ impl NodeBehaviour for Corruption {
         Effects { stop: Some(Stop::Kill), corruption: Some(self.clone()), ..Effects::default() }
     }
 
+    fn commands(&self, nodes: &str) -> Vec<String> {
+        let Corruption { segment, file, damage } = self;
+        let segment = segment.map(|number| format!(" --segment {number}")).unwrap_or_default();
+        vec![format!("corrupt {nodes} --file {file} --damage {damage}{segment}")]
+    }
+
     fn details(&self) -> String {
         let file = match (self.file, self.segment) {
             (LogFile::Segment, None) => "its log".to_owned(),

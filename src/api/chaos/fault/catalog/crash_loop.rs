@@ -46,6 +46,10 @@ impl NodeBehaviour for CrashLoop {
         Effects { kill_interval_millis: Some(self.every_millis), ..Effects::default() }
     }
 
+    fn commands(&self, nodes: &str) -> Vec<String> {
+        vec![format!("crash-loop {nodes} --every {}ms", self.every_millis)]
+    }
+
     fn details(&self) -> String {
         format!("every {} ms", self.every_millis)
     }

@@ -7,6 +7,7 @@ use super::{
     Argument, Effects, Engines, FaultCommand, FaultDescription, FaultKind, LastingChange, Layer,
     NodeBehaviour, NodeFault, RandomFault, Symptom,
 };
+use crate::fault::command::percent;
 use crate::{FaultSpec, InvalidFault, NodeSelector};
 use kvraft_config::DiskFaultPolicy;
 use kvraft_text::units::{parse_duration, parse_fraction};
@@ -154,6 +155,21 @@ impl NodeBehaviour for DiskFaultPolicy {
             (FaultKind::DiskForget, self.lose_unsynced && !self.torn),
             (FaultKind::DiskTear, self.torn),
         ])
+    }
+
+    fn commands(&self, nodes: &str) -> Vec<String> {
+        let command = |kind: FaultKind| {
+            let arguments = match kind {
+                FaultKind::DiskSlow => {
+                    format!(" {}ms --jitter {}ms", self.delay_millis, self.jitter_millis)
+                }
+                FaultKind::DiskReadErrors => format!(" --share {}", percent(self.read_errors)),
+                FaultKind::DiskWriteErrors => format!(" --share {}", percent(self.write_errors)),
+                _ => String::new(),
+            };
+            format!("{} {nodes}{arguments}", kind.name().replacen('-', " ", 1))
+        };
+        self.kinds().into_iter().map(command).collect()
     }
 
     fn details(&self) -> String {

@@ -86,6 +86,11 @@ impl NodeBehaviour for Liar {
         Effects { lies: self.lies.clone(), ..Effects::default() }
     }
 
+    fn commands(&self, nodes: &str) -> Vec<String> {
+        let flags = Vec::from_iter(self.lies.iter().map(|lie| lie.flag()));
+        vec![format!("liar {nodes} {}", flags.join(" "))]
+    }
+
     fn details(&self) -> String {
         self.lies.iter().map(|lie| lie.slug()).collect::<Vec<_>>().join(", ")
     }

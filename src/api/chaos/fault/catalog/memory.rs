@@ -46,6 +46,10 @@ impl NodeBehaviour for Memory {
         Effects { memory_bytes: Some(self.bytes), ..Effects::default() }
     }
 
+    fn commands(&self, nodes: &str) -> Vec<String> {
+        vec![format!("memory {nodes} --limit {}B", self.bytes)]
+    }
+
     fn details(&self) -> String {
         format!("limited to {} bytes", self.bytes)
     }

@@ -160,6 +160,11 @@ impl NodeFault {
         self.behaviour().details()
     }
 
+    /// Returns the commands that inject it together into a list of `nodes`.
+    pub fn commands(&self, nodes: &str) -> Vec<String> {
+        self.behaviour().commands(nodes)
+    }
+
     /// Checks the arguments.
     pub fn validate(&self) -> Result<(), InvalidFault> {
         self.behaviour().validate()
@@ -182,6 +187,10 @@ trait NodeBehaviour {
     /// Returns those kinds of the description that the arguments select.
     fn kinds(&self) -> Vec<FaultKind> {
         self.description().kinds.iter().map(|(kind, _)| *kind).collect()
+    }
+
+    fn commands(&self, nodes: &str) -> Vec<String> {
+        vec![format!("{} {nodes}", self.description().command.name)]
     }
 
     fn details(&self) -> String {

@@ -9,6 +9,7 @@ use super::{
     Argument, Effects, Engines, FaultCommand, FaultDescription, FaultKind, Layer, NodeBehaviour,
     NodeFault, RandomFault, Symptom,
 };
+use crate::fault::command::percent;
 use crate::{FaultSpec, InvalidFault, NodeSelector};
 use kvraft_text::units::parse_fraction;
 use kvraft_types::{NodeId, Random};
@@ -44,6 +45,10 @@ impl NodeBehaviour for SlowCpu {
 
     fn effects(&self) -> Effects {
         Effects { cpu_share: Some(self.share), ..Effects::default() }
+    }
+
+    fn commands(&self, nodes: &str) -> Vec<String> {
+        vec![format!("slow-cpu {nodes} --to {}", percent(self.share))]
     }
 
     fn details(&self) -> String {

@@ -1,177 +1,40 @@
-//! Output of the verdict as text, JSON and JUnit XML.
+//! The verdict on a terminal.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use quick_junit::{NonSuccessKind, Report, TestCase, TestCaseStatus, TestSuite};
-use serde::Serialize;
-
 use super::screen::{Importance, Screen};
-use super::{OutputFiles, timeline};
-use crate::check::{CheckResult, render};
-use crate::experiment::Wording;
+use super::{Verdict, timeline};
+use crate::check::render;
 use crate::experiment::guarantees::{
-    brief_untested_row, describe_accepted, guarantee_row, row, untested_rows,
+    brief_untested_row, describe_accepted, guarantee_row, print_findings, row, untested_rows,
 };
 use kvraft_advice::Command;
-use kvraft_checker::history::Count;
-use kvraft_cli::Global;
 use kvraft_cli::common::units::{short_duration, timestamp};
 use kvraft_cli::failure::Failure;
-use kvraft_cli::output::{self, Format, Table};
-use kvraft_observe::VERSION;
-use kvraft_scenario::ExpectationResult;
+use kvraft_cli::output::{self, Table};
 use kvraft_trial::disruptions::DisruptionTotals;
-use kvraft_trial::exposure::Exposure;
-use kvraft_trial::history_writer::TrialProgress;
-use kvraft_trial::known_bugs::BugMatch;
 use kvraft_trial::properties::PropertyStatus;
-use kvraft_trial::rare_states::RareState;
 use kvraft_trial::statistics::{FaultKindStatistics, Spread};
 use kvraft_trial::summary::Summary;
-use kvraft_trial::verdict::ClusterDescription;
 use kvraft_trial::wording::counted;
-use kvraft_trial::{HistoryHandle, Statistics, TrialCheck, TrialRecording, TrialVerdict, Workload};
-use kvraft_types::NodeId;
+use kvraft_trial::{Statistics, TrialRecording, TrialVerdict};
 
 /// Rows from which a terminal has room for the statistics. The report always has them.
 const ROWS_FOR_STATISTICS: u16 = 50;
 /// Steps of a long story that a small terminal shows.
 const LAST_STEPS: usize = 2;
 
-/// Data to print.
-pub struct TrialSummary<'a> {
-    pub record: &'a TrialRecording,
-    pub verdict: TrialVerdict,
-    pub summary: &'a Summary,
-    pub statistics: &'a Statistics,
-    pub checked: CheckResult<'a>,
-    pub output_files: &'a OutputFiles,
-    pub interrupted: bool,
-}
-
-/// JSON output of the command.
-#[derive(Serialize)]
-struct VerifyJson<'a> {
-    verdict: TrialVerdict,
-    interrupted: bool,
-    #[serde(flatten)]
-    summary: &'a Summary,
-    exposure: &'a Exposure,
-    users_faults: Vec<UsersFault<'a>>,
-    seed: u64,
-    workload: &'a Workload,
-    allowed_faults: &'a [String],
-    cluster: &'a ClusterDescription,
-    versions: &'a BTreeMap<NodeId, String>,
-    build: &'static str,
-    began_unix_millis: u64,
-    #[serde(flatten)]
-    statistics: &'a Statistics,
-    expectations: &'a [TrialCheck],
-    rare_states: &'a [RareState],
-    check: render::CheckJson<'a>,
-    known_bugs: Vec<&'a BugMatch>,
-    history: HistoryFile<'a>,
-    report: String,
-    check_again: String,
-}
-
-#[derive(Serialize)]
-struct UsersFault<'a> {
-    what: &'a str,
-    began_seconds: f64,
-    ended_seconds: f64,
-}
-
-#[derive(Serialize)]
-struct HistoryFile<'a> {
-    path: String,
-    lines: u64,
-    xxh3: &'a str,
-}
-
-/// Returns the words for the progress of a trial that runs for `duration`.
-pub fn progress(history: &HistoryHandle, duration: Duration) -> Wording<'static> {
-    let history = history.clone();
-    let running = move |faults: Option<String>| {
-        let clients = client_progress(&history.progress(), history.elapsed(), duration);
-        faults.map_or(clients.clone(), |faults| format!("{clients}; {faults}"))
-    };
-    Wording { running: Some(Box::new(running)), ..Wording::default() }
-}
-
-fn client_progress(seen: &TrialProgress, elapsed: Duration, duration: Duration) -> String {
-    let silent = seen.acknowledged.map(Duration::from_nanos).unwrap_or_default();
-    let silent = match elapsed.saturating_sub(silent) {
-        short if short < Duration::from_millis(300) => String::new(),
-        long => format!(", no write acknowledged for {}", short_duration(long)),
-    };
-    format!(
-        "{} of {}: {} ok, {} failed, {} unknown{silent}",
-        short_duration(elapsed),
-        short_duration(duration),
-        seen.ok,
-        seen.failed,
-        seen.unknown,
-    )
-}
-
-impl TrialSummary<'_> {
-    pub fn print(&self, global: &Global) -> Result<(), Failure> {
-        match global.output {
-            Format::Json => output::json(&self.to_json()),
-            Format::Name => output::verbatim(self.verdict.name()),
-            Format::Table => self.print_text(),
-        }
-    }
-
-    fn check_again(&self) -> String {
-        Command::kvctl("check").path(&self.output_files.history).to_string()
-    }
-
-    fn to_json(&self) -> VerifyJson<'_> {
-        let recording = &self.record.recording;
-        let users_faults = self.record.injected_faults.iter().filter(|it| it.is_users);
-        let users_faults = users_faults.map(|it| UsersFault {
-            what: &it.what,
-            began_seconds: Duration::from_nanos(it.begun).as_secs_f64(),
-            ended_seconds: Duration::from_nanos(it.ended).as_secs_f64(),
-        });
-        VerifyJson {
-            verdict: self.verdict,
-            interrupted: self.interrupted,
-            summary: self.summary,
-            exposure: &self.record.coverage.exposure,
-            users_faults: users_faults.collect(),
-            seed: self.record.seed,
-            workload: &self.record.workload,
-            allowed_faults: &self.record.allowed_faults,
-            cluster: &self.record.cluster,
-            versions: &self.record.versions,
-            build: VERSION,
-            began_unix_millis: self.record.began_unix_millis,
-            statistics: self.statistics,
-            expectations: &self.record.checks,
-            rare_states: &self.record.rare_states,
-            check: render::to_json(&self.checked),
-            known_bugs: self.checked.known_bugs.bugs(),
-            history: HistoryFile {
-                path: self.output_files.history.display().to_string(),
-                lines: recording.lines,
-                xxh3: &recording.hash,
-            },
-            report: self.output_files.report.display().to_string(),
-            check_again: self.check_again(),
-        }
-    }
-
+impl Verdict<'_> {
     /// Ends with the verdict, where both a script and the user's eye find it.
-    fn print_text(&self) -> Result<(), Failure> {
+    pub fn print_text(&self) -> Result<(), Failure> {
         let check = render::to_json(&self.checked);
         let terminal = output::terminal_size();
         let has_room = terminal.is_none_or(|(_, rows)| rows >= ROWS_FOR_STATISTICS);
-        if has_room {
+        // A scenario's expectations measure what its author cares about.
+        if !self.findings.is_empty() {
+            print_findings(self.findings)?;
+        } else if has_room {
             self.print_statistics()?;
             self.print_setup()?;
             output::line("")?;
@@ -195,6 +58,17 @@ impl TrialSummary<'_> {
         if self.summary.subject.is_some() {
             let again = format!("check it again: {}", self.check_again());
             screen.add(Importance::Context, output::paragraph(again));
+        }
+        if let Some(path) = self.saved_scenario
+            && self.verdict == TrialVerdict::Violation
+            && !self.record.steps.is_empty()
+        {
+            let live = Command::kvctl("chaos run --up").path(path);
+            let simulated = Command::kvctl("sim --seeds 20 --scenario").path(path);
+            screen
+                .add(Importance::Context, output::paragraph(format!("repeat its faults: {live}")));
+            screen
+                .add(Importance::Context, output::paragraph(format!("simulate them: {simulated}")));
         }
         let report = output::paragraph(format!("report: {}", self.output_files.report.display()));
         let end = format!("{report}\n{}", output::paragraph(self.verdict_line(&check)));
@@ -365,14 +239,6 @@ fn time(seconds: f64) -> String {
     short_duration(Duration::try_from_secs_f64(seconds).unwrap_or_default())
 }
 
-fn describe_state(state: &RareState) -> String {
-    match state.reached {
-        0 => format!("not tested: it needs {}", state.needs),
-        1 => "reached once".to_owned(),
-        times => format!("reached {times} times"),
-    }
-}
-
 /// Describes the effects of the trial on the nodes.
 fn describe_disruptions(disruptions: &DisruptionTotals) -> String {
     format!(
@@ -382,59 +248,4 @@ fn describe_disruptions(disruptions: &DisruptionTotals) -> String {
         counted(disruptions.snapshots_installed, "snapshot install"),
         disruptions.snapshots_installed_under_watches,
     )
-}
-
-/// Returns the report of `kvctl check`, with a test case for each expectation and the statistics as
-/// properties.
-pub fn junit(
-    checked: &CheckResult<'_>,
-    record: &TrialRecording,
-    statistics: &Statistics,
-) -> Report {
-    let mut report = render::junit("kvctl verify", checked);
-    let mut suite = TestSuite::new("expectations");
-    for Count { f, ok, fail, mismatch, info } in &statistics.operations {
-        let counts = format!("{ok} ok, {fail} fail, {mismatch} mismatch, {info} info");
-        suite.add_property((format!("operations.{f}"), counts));
-    }
-    let gap = statistics.longest_gap.seconds.to_string();
-    suite.add_property(("longest_gap_seconds", gap.as_str()));
-    if let Some(watches) = &statistics.watches {
-        let silence = watches.longest_silence_seconds.to_string();
-        suite.add_property(("watches.longest_silence_seconds", silence.as_str()));
-    }
-    let disruptions = &statistics.casualties;
-    for (name, count) in [
-        ("leader_changes", disruptions.leader_changes),
-        ("node_starts", disruptions.node_starts),
-        ("snapshots_installed", disruptions.snapshots_installed),
-        ("snapshots_installed_under_watches", disruptions.snapshots_installed_under_watches),
-    ] {
-        suite.add_property((format!("casualties.{name}"), count.to_string()));
-    }
-    for (index, TrialCheck { name, held, detail, .. }) in record.checks.iter().enumerate() {
-        let status = match held {
-            ExpectationResult::Yes => TestCaseStatus::success(),
-            ExpectationResult::No => {
-                render::violated_status(detail, checked.known_bugs.of_checks.get(&index))
-            }
-            ExpectationResult::Unknown => {
-                let mut status = TestCaseStatus::non_success(NonSuccessKind::Error);
-                status.set_message(detail.clone());
-                status
-            }
-        };
-        suite.add_test_case(TestCase::new(*name, status));
-    }
-    report.add_test_suite(suite);
-    let mut suite = TestSuite::new("rare states");
-    for state in &record.rare_states {
-        suite.add_property((state.name, state.reached.to_string().as_str()));
-        let mut status =
-            if state.reached > 0 { TestCaseStatus::success() } else { TestCaseStatus::skipped() };
-        status.set_message(describe_state(state));
-        suite.add_test_case(TestCase::new(state.name, status));
-    }
-    report.add_test_suite(suite);
-    report
 }
