@@ -8,8 +8,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use kvraft_consensus::raft::Raft;
-use kvraft_known_bugs::{AccessBug, Bug, ByzantineBug, EnabledBug, PeerBug, RepairBug, StoreBug};
-use kvraft_sim::bug_search::search_for_access;
+use kvraft_known_bugs::{
+    AccessBug, Bug, ByzantineBug, EnabledBug, KnownBug, PeerBug, RepairBug, StoreBug,
+};
+use kvraft_sim::bug_search::{BugSearch, search_for_access};
+use kvraft_sim::known_bug_search::{algorithm_of, first_seed, search_for};
 use kvraft_sim::saved_run::SavedRun;
 use kvraft_sim::swarm::FaultCategory;
 use kvraft_sim::{
@@ -153,8 +156,8 @@ fn disks_that_ignore_syncs_are_detected() {
     assert!(caught.is_some(), "thirty runs without any sync lost no data");
 }
 
-/// Each of these known bugs must be caught within its stated number of seeds. `make soak` searches
-/// for all known bugs.
+/// Each of these known bugs must be caught within its stated number of seeds. The next test
+/// searches for all known bugs.
 #[test]
 fn known_bugs_are_caught() {
     for bug in [
@@ -173,6 +176,23 @@ fn known_bugs_are_caught() {
         let honest = SimulationOptions { bugs: EnabledBug::none(), ..steering.plan };
         (0..kvraft_sweep::size(1, 2))
             .for_each(|seed| assert_no_violation(&kvraft_sim::run(seed, &honest)));
+    }
+}
+
+/// The searches of `kvctl sim --bugs`, for both cores. Most of that command's hour goes to seeds
+/// without the bug, of which this runs only a few.
+#[test]
+#[ignore = "slow"]
+fn every_known_bug_is_caught_and_its_plan_alone_is_harmless() {
+    for bug in KnownBug::all() {
+        let BugSearch { plan, seeds, .. } = search_for(bug);
+        let run = |offset, plan| algorithm_of(bug).run(first_seed(bug, offset), plan);
+        let name = format!("bugs/{}", bug.row().slug);
+        let caught = catching_seed(&name, 0..seeds, |offset| run(offset, &plan).broken.is_some());
+        let honest = SimulationOptions { bugs: EnabledBug::none(), ..plan.clone() };
+        for offset in [caught, caught + 1] {
+            assert_eq!(run(offset, &honest).broken, None, "seed {offset} without {name}");
+        }
     }
 }
 
@@ -295,7 +315,6 @@ fn runs_with_users_break_nothing_and_catch_each_bug_of_access_control() {
 
 #[test]
 fn runs_with_hosts_break_nothing_and_catch_each_of_their_bugs() {
-    use kvraft_sim::hosts::search_for;
     use kvraft_sim::swarm::HOST_SEEDS;
     let plan = SimulationOptions { nodes: (3, 5), ..Default::default() };
     HOST_SEEDS
@@ -304,7 +323,7 @@ fn runs_with_hosts_break_nothing_and_catch_each_of_their_bugs() {
     // A founder loses its disk before the state machine has its current version.
     assert_no_violation(&kvraft_sim::run(HOST_SEEDS.start + 252, &SimulationOptions::default()));
     for bug in kvraft_known_bugs::HostBug::ALL {
-        let search = search_for(*bug);
+        let search = kvraft_sim::hosts::search_for(*bug);
         let catches =
             |offset| kvraft_sim::run(HOST_SEEDS.start + offset, &search.plan).broken.is_some();
         catching_seed(&format!("sim/{bug:?}"), 0..search.seeds, catches);

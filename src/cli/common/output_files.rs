@@ -141,8 +141,8 @@ impl OutputFiles {
         Ok(OutputFiles { history, report, junit: junit.clone(), directory, _lock })
     }
 
-    /// Checks the paths of the reports, and returns the writer of the history. Its buffer is small, so
-    /// that the file follows the run closely.
+    /// Checks the paths of the reports, and returns the writer of the history. Its buffer is
+    /// small, so that the file follows the run closely.
     pub fn create_history(&self) -> Result<Box<dyn Write>, Failure> {
         check_writable(&self.report, FileKind::Report)?;
         let history = create(&self.history, FileKind::History)?;

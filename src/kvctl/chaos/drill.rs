@@ -8,7 +8,7 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 
 use crate::experiment::impact::{ClientImpact, other_violations};
 use crate::experiment::no_room;
-use crate::experiment::{Terminal, Wording, exit_code};
+use crate::experiment::{Terminal, Wording};
 use kvraft_chaos::NodeSelector;
 use kvraft_cli::Global;
 use kvraft_cli::common::interrupt::Interrupt;
@@ -224,7 +224,7 @@ async fn conduct(
             output::line(format!("report: {}", output_files.report.display()))?;
         }
     }
-    Ok(exit_code(judgement.result.verdict))
+    Ok(judgement.result.verdict.exit_code())
 }
 
 fn choose_subject(

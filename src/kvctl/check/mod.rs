@@ -17,7 +17,6 @@ use std::time::{Duration, Instant};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use crate::experiment::exit_code;
 use kvraft_checker::check_history;
 use kvraft_checker::evidence::why_without_evidence;
 use kvraft_checker::history::{History, KeyKind, MAX_LINE, Reader};
@@ -187,7 +186,7 @@ async fn run(global: &Global, command: Check) -> CommandResult {
         render::write_junit(&render::junit("kvctl check", &checked), path)?;
     }
     render::print_verdict(global, &checked)?;
-    Ok(exit_code(checked.verdict()))
+    Ok(checked.verdict().exit_code())
 }
 
 impl CheckResult<'_> {

@@ -15,7 +15,6 @@ use kvraft_cli::common::interrupt::Interrupt;
 use kvraft_cli::common::temporary_cluster::TemporaryCluster;
 use kvraft_cli::failure::{Exit, Failure};
 use kvraft_control::ClusterStatus;
-use kvraft_trial::TrialVerdict;
 use kvraft_trial::quota::NoRoom;
 
 pub use terminal::{Terminal, Wording};
@@ -39,14 +38,6 @@ pub async fn on_new_cluster<T>(
         Err(failure) => Err(failure),
     };
     cluster.tear_down(outcome).await
-}
-
-pub fn exit_code(verdict: TrialVerdict) -> u8 {
-    match verdict {
-        TrialVerdict::Valid => 0,
-        TrialVerdict::Unknown => Exit::Undecided as u8,
-        TrialVerdict::Violation => Exit::Violated as u8,
-    }
 }
 
 pub fn no_room(error: NoRoom) -> Failure {

@@ -7,44 +7,10 @@ use kvraft_cli::Global;
 use kvraft_cli::common::interrupt::Interrupt;
 use kvraft_cli::failure::{CommandResult, Exit, Failure};
 use kvraft_cli::output::{self, Format};
-use kvraft_consensus::raft::Raft;
-use kvraft_known_bugs::{EnabledBug, KnownBug, RepairBug, Row};
-use kvraft_sim::bug_search::{
-    BugSearch, search_for_access, search_for_peer, search_for_repair, search_for_store,
-};
-use kvraft_sim::{Algorithm, Simulate, SimulatedCore, SimulationOptions, hosts, swarm};
-use kvraft_simplex::Simplex;
-
-/// Returns the algorithm with which `bug` is searched.
-fn algorithm_of(bug: KnownBug) -> Algorithm {
-    match bug {
-        KnownBug::Byzantine(_) | KnownBug::Repair(RepairBug::SimplexSnapshotRefetched) => {
-            Algorithm::Bft
-        }
-        _ => Algorithm::Raft,
-    }
-}
-
-fn search_for(bug: KnownBug) -> BugSearch {
-    match bug {
-        KnownBug::Raft(bug) => Raft::search_for(bug),
-        KnownBug::Access(bug) => search_for_access(bug),
-        KnownBug::Byzantine(bug) => Simplex::search_for(bug),
-        KnownBug::Host(bug) => hosts::search_for(bug),
-        KnownBug::Repair(bug) => search_for_repair(bug),
-        KnownBug::Peer(bug) => search_for_peer(bug),
-        KnownBug::Store(bug) => search_for_store(bug),
-    }
-}
-
-/// Returns the first seed of the search.
-fn first_seed(bug: KnownBug, command: &Sim) -> u64 {
-    match bug {
-        KnownBug::Access(_) => super::seed_in(swarm::USER_SEEDS, command.from),
-        KnownBug::Host(_) => super::seed_in(swarm::HOST_SEEDS, command.from),
-        _ => command.from,
-    }
-}
+use kvraft_known_bugs::{EnabledBug, KnownBug, Row};
+use kvraft_sim::bug_search::BugSearch;
+use kvraft_sim::known_bug_search::{algorithm_of, first_seed, search_for};
+use kvraft_sim::{Simulate, SimulationOptions};
 
 /// Result of the search for a run in which a bug does harm.
 #[derive(Serialize)]
@@ -78,7 +44,7 @@ async fn find_bug(
     bug: KnownBug,
     search: &BugSearch,
 ) -> Result<(SearchResult, bool), Failure> {
-    let from = first_seed(bug, command);
+    let from = first_seed(bug, command.from);
     let seeds = match command.seed {
         Some(seed) => seed..seed.saturating_add(1),
         None => from..from.saturating_add(search.seeds),
@@ -137,7 +103,7 @@ pub async fn check_all(global: &Global, command: &Sim) -> CommandResult {
         let search = search_for(bug);
         let (mut result, mut interrupted) = find_bug(interrupt, command, bug, &search).await?;
         if !interrupted {
-            let from = first_seed(bug, command);
+            let from = first_seed(bug, command.from);
             interrupted = run_without_bug(interrupt, command, from, &mut result, &search).await?;
         }
         if interrupted {

@@ -19,6 +19,7 @@ use kvraft_cli::failure::{CommandResult, Exit, Failure};
 use kvraft_cli::output::{self, Format};
 use kvraft_known_bugs::KnownBug;
 use kvraft_sim::bug_search::WITH_MINORITY;
+use kvraft_sim::known_bug_search::seed_in;
 use kvraft_sim::saved_run::SavedRun;
 use kvraft_sim::scenario_runner::faults::unsupported_steps;
 use kvraft_sim::{Algorithm, Report, Schedule, Simulate, SimulationOptions};
@@ -239,11 +240,6 @@ async fn run(global: &Global, mut command: Sim) -> CommandResult {
         (None, None) => return run_many(global, &command).await,
     };
     run_one(global, &command, schedule, replay).await
-}
-
-/// Returns the one of `seeds` that corresponds to `seed`.
-fn seed_in(seeds: std::ops::Range<u64>, seed: u64) -> u64 {
-    seeds.start + seed % (seeds.end - seeds.start)
 }
 
 /// Runs one simulation. `replay` is the command that repeats it.

@@ -8,7 +8,6 @@ use std::time::Duration;
 use serde::Serialize;
 
 use self::under_load::LoadResult;
-use crate::experiment::exit_code;
 use kvraft_cli::Global;
 use kvraft_cli::common::connection;
 use kvraft_cli::common::interrupt::Interrupt;
@@ -129,7 +128,7 @@ async fn run(global: &Global, command: Upgrade) -> CommandResult {
         Some(failure) => Err(failure),
         None if was_interrupted => Err(Failure::new(Exit::Interrupted, "interrupted")
             .next("run the command again to continue")),
-        None => Ok(load.map_or(0, |load| exit_code(load.impact.verdict))),
+        None => Ok(load.map_or(0, |load| load.impact.verdict.exit_code())),
     }
 }
 

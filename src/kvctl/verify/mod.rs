@@ -22,7 +22,7 @@ use self::new_cluster::NewCluster;
 use crate::experiment::accept::AcceptArgs;
 use crate::experiment::no_room;
 use crate::experiment::verdict::{Verdict, VerdictJson};
-use crate::experiment::{Terminal, Wording, exit_code, on_new_cluster, start};
+use crate::experiment::{Terminal, Wording, on_new_cluster, start};
 use kvraft_chaos::FaultKind;
 use kvraft_checker::judge;
 use kvraft_cli::Global;
@@ -46,7 +46,7 @@ use kvraft_scenario::{ExpectationResult, UnknownWorkload};
 use kvraft_supervisor::consent::Consent;
 use kvraft_supervisor::engine::{self, Feature};
 use kvraft_supervisor::launch::StartOptions;
-use kvraft_trial::experiment::cluster::{RunningCluster, cluster_config};
+use kvraft_trial::experiment::cluster::{RunningCluster, cluster_config, has_lease_reads};
 use kvraft_trial::experiment::judgement::Judgement;
 use kvraft_trial::experiment::watchdog::SupervisorWatchdog;
 use kvraft_trial::experiment::{End, Experiment};
@@ -139,12 +139,11 @@ by node), build (of kvctl), began_unix_millis, seconds,
 operations: f, ok, fail, mismatch, info; final_reads, ops_per_second, latency_seconds: p50 p99 max;
 longest_gap (without an acknowledged write): seconds, began_seconds; watches (null without any):
 watches, events, interruptions, compactions, longest_silence_seconds; faults: kind, injected,
-refused (or without effect), silence_seconds, recovery_seconds: median max;
-leaders: leaderships, first_term, last_term,
-leaderless_seconds, nodes: node, seconds; casualties: leader_changes, node_starts,
-snapshots_installed (a lower bound: an install right before a crash may be missed),
-snapshots_installed_under_watches (on a node with an open watch); expectations: name,
-held (yes, no, unknown), detail; checks (the same); check: as in kvctl check, and known_bug in a violation that matches
+refused (or without effect), silence_seconds, recovery_seconds: median max; leaders: leaderships,
+first_term, last_term, leaderless_seconds, nodes: node, seconds; casualties: leader_changes,
+node_starts, snapshots_installed (a lower bound: an install right before a crash may be missed),
+snapshots_installed_under_watches (on a node with an open watch); expectations and checks: name,
+held (yes, no, unknown), detail; check: as in kvctl check, and known_bug in a violation that matches
 one; known_bugs: name, summary, issue, fixed_in, accepted, note; history: path, lines, xxh3; report,
 check_again, saved_scenario; rare_states: name, reached (how often), needs; reason (null if valid),
 first_violation_seconds; guarantees: name, status (held, violated, unknown), sentence; not_tested
@@ -461,11 +460,7 @@ async fn verify(
         output::warn(format!("cannot add the verdict to the cluster's history: {error}"));
     }
     command.show(global, &judgement, &files, observed.end, saved.as_deref()).await?;
-    Ok(exit_code(judgement.result.verdict))
-}
-
-fn has_lease_reads(status: &ClusterStatus) -> bool {
-    cluster_config(status).is_some_and(|config| config.timings.lease_clock_error_millis.is_some())
+    Ok(judgement.result.verdict.exit_code())
 }
 
 async fn start_users(

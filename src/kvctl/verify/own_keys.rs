@@ -3,7 +3,7 @@
 use super::faults::SETS;
 use super::{Verify, progress};
 use crate::experiment::no_room;
-use crate::experiment::{Terminal, Wording, exit_code};
+use crate::experiment::{Terminal, Wording};
 use kvraft_cli::Global;
 use kvraft_cli::common::interrupt::Interrupt;
 use kvraft_cli::common::output_files::temporary_runs_directory;
@@ -72,7 +72,7 @@ pub async fn run(
     record.checks.push(TrialCheck::new("clean-up", cleaned));
     let judgement = terminal.judge(record, command.check_timeout, &mut interrupt).await?;
     command.show(global, &judgement, &files, observed.end, None).await?;
-    Ok(exit_code(judgement.result.verdict))
+    Ok(judgement.result.verdict.exit_code())
 }
 
 /// Leaves out the workloads that can damage a member. Fails if the user has named one of them.

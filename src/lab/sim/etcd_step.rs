@@ -214,6 +214,7 @@ impl<C: SimulatedCore> Simulation<C> {
         for (client, mut open) in streams {
             open.record_messages(&mut self.observer(client, &open.stream.server.clone()));
         }
+        // The hubs may still hold events for the streams that have just been closed.
         self.await_idle_threads(Duration::ZERO)
     }
 }

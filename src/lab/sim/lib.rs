@@ -54,6 +54,7 @@ pub mod faults;
 pub mod format;
 mod greed;
 pub mod hosts;
+pub mod known_bug_search;
 pub mod liveness;
 mod lost_end;
 pub mod node;

@@ -136,6 +136,9 @@ pub enum ClientApi {
     Reader,
 }
 
+/// Lowest limit on calls whose room for modest clients takes a reader's bursts too.
+const CALLS_BESIDE_READER: usize = 1024;
+
 /// Factor by which simulated values, and so the limits on sizes, are smaller than real ones.
 const SIZE_DIVISOR: usize = 256;
 
@@ -220,7 +223,9 @@ impl Schedule {
             Limits::draw(&mut Random::from_seed(greedy.seed)).scaled_down(SIZE_DIVISOR)
         });
         let ServerSettings { max_txn_ops, max_request_bytes, .. } = self.setting.server;
-        Limits { max_txn_ops, max_request_bytes, ..drawn }
+        let has_reader = self.clients.iter().any(|plan| plan.api == ClientApi::Reader);
+        let calls = if has_reader { drawn.calls.max(CALLS_BESIDE_READER) } else { drawn.calls };
+        Limits { calls, max_txn_ops, max_request_bytes, ..drawn }
     }
 
     /// Checks that the schedule can be run, because one [read from a file](super::saved_run) may

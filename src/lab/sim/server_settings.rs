@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::fault_combinations::ms;
 use crate::serde_time::{millis, millis_range};
 use kvraft_config::retention::Retention;
 use kvraft_consensus::Config;
@@ -56,6 +55,7 @@ impl Default for ServerSettings {
 impl ServerSettings {
     /// Only the clients of a run with users can go on after a quota has raised its alarm.
     pub(crate) fn draw(random: &mut Random, value_bytes: usize, has_users: bool) -> ServerSettings {
+        let ms = Duration::from_millis;
         // The largest request of a native client has four values, and must fit.
         let request_bytes = [4 * value_bytes + (1 << 10), LARGEST_REQUEST_BYTES];
         let usual = ServerSettings::default();
@@ -82,11 +82,12 @@ impl ServerSettings {
 
     /// Checks the values of a file.
     pub(crate) fn validate(&self) -> Result<(), String> {
+        let least = Duration::from_millis(1);
         let Range { start, end } = self.election_timeout;
-        if self.heartbeat < ms(1) || self.heartbeat >= start || start >= end {
+        if self.heartbeat < least || self.heartbeat >= start || start >= end {
             return Err("the heartbeat and both election timeouts must ascend from 1 ms".to_owned());
         }
-        if self.watch_progress < ms(1) || !(1..=1_000).contains(&self.max_txn_ops) {
+        if self.watch_progress < least || !(1..=1_000).contains(&self.max_txn_ops) {
             return Err("watch_progress_millis or max_txn_ops is out of range".to_owned());
         }
         Ok(())
@@ -107,11 +108,12 @@ mod tests {
     use kvraft_config::settings::SETTINGS;
 
     /// Beginnings of the settings that runs vary, here or in `RunSettings` and `Limits`.
-    const VARIED: [&str; 12] = [
+    const VARIED: [&str; 13] = [
         "nodes",
         "consensus",
         "durability",
         "timeouts",
+        "lowered_limits",
         "timings.election_timeout_",
         "timings.heartbeat_millis",
         "timings.lease_clock_error_millis",
@@ -124,7 +126,7 @@ mod tests {
 
     /// Beginnings of the others, each with the reason.
     const NOT_SIMULATED: [(&[&str], &str); 4] = [
-        (&["name", "id", "protected", "supervisor.", "ports."], "only a supervisor reads them"),
+        (&["name", "id", "protected", "supervisor."], "only a supervisor reads them"),
         (&["record", "log_format", "clients.audit."], "they only write files"),
         (
             &[

@@ -77,7 +77,8 @@ function expectations() {
   if (data.expectations.length === 0) return null;
   const looks = { yes: {}, no: { class: "broken" }, unknown: { class: "unseen" } };
   const item = ({ text, line, held, measured }) =>
-    element("li", looks[held], element("b", null, text), `${line ? ` (line ${line})` : ""}: ${measured}`);
+    element("li", looks[held], element("b", null, text),
+      `${line ? ` (line ${line})` : ""}: ${measured}`);
   return card(element("h2", null, "Expectations"),
     element("ul", { class: "checks" }, ...data.expectations.map(item)));
 }

@@ -41,8 +41,8 @@ const MAX_SHOWN: usize = 60;
 
 #[derive(Serialize)]
 struct ReportData<'a> {
-    command: &'a str,
     verdict: TrialVerdict,
+    command: &'a str,
     seed: u64,
     began_unix_millis: u64,
     build: &'static str,
@@ -143,8 +143,8 @@ fn data<'a>(judgement: &'a Judgement, command: &'a str, path: &str) -> ReportDat
     let reported = violations.iter().map(|it| reported_violation(history, &lanes, it, cited(it)));
     let reported = reported.collect();
     ReportData {
-        command,
         verdict: result.verdict,
+        command,
         seed: record.seed,
         began_unix_millis: record.began_unix_millis,
         build: VERSION,

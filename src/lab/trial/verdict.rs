@@ -19,6 +19,7 @@ use kvraft_checker::history::History;
 use kvraft_checker::judge::{Subject, SubjectVerdict};
 use kvraft_config::etcd::Version;
 use kvraft_control::{ClusterStatus, NodeState};
+use kvraft_failure::Exit;
 use kvraft_scenario::{ExpectationResult, Step};
 use kvraft_supervisor::engine;
 use kvraft_types::NodeId;
@@ -129,6 +130,14 @@ impl TrialVerdict {
             TrialVerdict::Valid => "valid",
             TrialVerdict::Violation => "violation",
             TrialVerdict::Unknown => "unknown",
+        }
+    }
+
+    pub fn exit_code(self) -> u8 {
+        match self {
+            TrialVerdict::Valid => 0,
+            TrialVerdict::Unknown => Exit::Undecided as u8,
+            TrialVerdict::Violation => Exit::Violated as u8,
         }
     }
 

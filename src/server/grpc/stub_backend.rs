@@ -100,7 +100,7 @@ impl Backend for StubBackend {
     }
 
     fn leases(&self) -> LocalBoxFuture<'_, (Revision, Vec<LeaseId>)> {
-        futures::future::pending().boxed_local()
+        futures::future::ready((Revision(0), Vec::new())).boxed_local()
     }
 
     fn may_serve(&self) -> bool {

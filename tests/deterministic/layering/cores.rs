@@ -11,7 +11,7 @@ const ADAPTERS: &[(&str, &str)] = &[
     ("src/lab/sim/raft/", "checks its properties"),
     ("src/learn/stepper/", "explains its steps, and checks its properties"),
     ("src/base/known-bugs/", "lists its known bugs"),
-    ("src/kvctl/sim/known_bugs.rs", "lists its known bugs"),
+    ("src/lab/sim/known_bug_search.rs", "lists its known bugs"),
     ("src/lab/replay/core_choice.rs", "chooses the core"),
     ("src/server/node/core_choice.rs", "chooses the core"),
     ("src/server/node/core_choice/raft_liar.rs", "alters its messages"),

@@ -62,6 +62,11 @@ const USES_THE_SYSTEM: &[&str] = &[
     "src/store/simplex/tests/",
 ];
 
+/// Deterministic code that polls futures in an order that its seed decides. It may use these parts
+/// of `futures`, which have no executor and no random choice.
+const POLLS_FUTURES: (&str, [&str; 3]) =
+    ("src/lab/sim/etcd_api/", ["FutureExt", "channel", "future"]);
+
 /// Paths that deterministic code must not name, each with the reason. Importing a whole module that
 /// contains one of them counts too.
 const FORBIDDEN: &[(&str, &str)] = &[
@@ -220,6 +225,11 @@ fn violations(name: &str, text: &str) -> Vec<String> {
     if is_in(DETERMINISTIC) && !is_in(USES_THE_SYSTEM) {
         let references = references(&module_of(name)[1..], text);
         found.extend(references.iter().filter_map(|Reference { line, path }| {
+            let (directory, parts) = POLLS_FUTURES;
+            let is_part = |part: &&str| path.starts_with(&["futures", part].map(String::from));
+            if name.starts_with(directory) && parts.iter().any(is_part) {
+                return None;
+            }
             let why = forbidden(path)?;
             Some(format!("{name}:{line}: deterministic code uses {why}: `{}`", path.join("::")))
         }));

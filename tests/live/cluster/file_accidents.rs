@@ -153,10 +153,11 @@ fn a_standalone_node_saves_an_emptied_directory_and_does_not_create_a_deleted_on
     let mut cluster = TestCluster::start(Kind::Standalone, 1);
     let host = cluster.host(1).name.clone();
     cluster.ok("put a kept");
-    shell(&cluster, &format!("rm -r {host}/*"));
+    // The node removes its sockets when it notices the loss, which may be before `rm` gets to them.
+    shell(&cluster, &format!("rm -rf {host}/*"));
     cluster.wait_for_log(1, &["has saved all its data"]);
     assert_eq!(cluster.eventually_ok("get a"), "kept\n");
-    shell(&cluster, &format!("cp -a {host} copy; rm -r {host}"));
+    shell(&cluster, &format!("cp -a {host} copy; rm -rf {host}"));
     cluster.wait_for_log(1, &["its data is gone"]);
     assert!(!cluster.node_directory(1).exists());
 

@@ -123,6 +123,10 @@ fn an_unrepaired_fault_is_healed_when_the_drill_ends() {
     cluster.fails(1, "chaos drill", "faults already active");
     let score = score(drill, 4);
     assert_eq!((&score["mended_seconds"], &score["noticed_seconds"]), (&Value::Null, &Value::Null));
+    // The report agrees with the exit code, although the data is fine.
+    let page = std::fs::read_to_string(score["report"].as_str().unwrap()).unwrap();
+    assert!(page.contains(r#"{"verdict":"violation""#) && page.contains("repaired in time"));
+    assert_eq!(score["verdict"], "valid", "{score:#}");
     assert_eq!(cluster.ok("chaos status"), "no fault is active\n");
     cluster.ok("cluster wait --ready");
     assert_eq!(nodes(&cluster, "running").len(), 3);

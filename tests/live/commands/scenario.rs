@@ -60,9 +60,13 @@ fn a_failed_expectation_exits_with_4() {
     let home = home_with_a_core();
     let path = write(&home, &short("no election", ""));
     let report = home.file("report.html");
+    let junit = home.file("junit.xml");
     let CommandOutput { code, out, err } =
-        home.run(&["chaos", "run", &path, "--up", "--report", &report]);
+        home.run(&["chaos", "run", &path, "--up", "--report", &report, "--junit", &junit]);
     assert_eq!(code, 4, "{out} {err}");
+    let junit = std::fs::read_to_string(junit).unwrap();
+    let (_, case) = junit.split_once(": no election\"").expect(&junit);
+    assert!(case.lines().nth(1).unwrap().contains("<failure"), "{junit}");
     let data = data_of_report(&report);
     let reason = data["summary"]["reason"].as_str().unwrap();
     assert!(reason.starts_with("`no election` did not hold"), "{reason}");

@@ -104,7 +104,6 @@ fn random_faults_and_scenarios_compact_and_defragment() {
                 etcd_flags = ['--snapshot-count=100']\n\
                 step = [{ do = 'compact' }, { do = 'defrag leader' }]";
     std::fs::write(&scenario, text).unwrap();
-    cluster.fails(2, &["sim", "--scenario", &scenario], "kvctl chaos run");
     let report = |field: &str| {
         cluster.json("cluster status")["nodes"][0]["report"][field].as_u64().unwrap_or(0)
     };

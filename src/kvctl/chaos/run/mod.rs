@@ -14,7 +14,7 @@ use std::time::Duration;
 use super::lint::load;
 use crate::experiment::accept::AcceptArgs;
 use crate::experiment::no_room;
-use crate::experiment::{READY_TIMEOUT, Terminal, Wording, exit_code, on_new_cluster, start};
+use crate::experiment::{READY_TIMEOUT, Terminal, Wording, on_new_cluster, start};
 use kvraft_cli::Global;
 use kvraft_cli::cluster::engine_options::EngineOptions;
 use kvraft_cli::common::interrupt::Interrupt;
@@ -261,7 +261,7 @@ impl ScenarioRunResult {
     fn exit_code(&self) -> u8 {
         match self.verdict() {
             TrialVerdict::Unknown if self.is_interrupted() => Exit::Interrupted as u8,
-            verdict => exit_code(verdict),
+            verdict => verdict.exit_code(),
         }
     }
 }

@@ -83,8 +83,8 @@ impl Clients {
                     matches!(response, Response::Refused { why: RefusalReason::NoSpace, .. });
                 coverage.add(CoverageEvent::NoSpace, u64::from(full));
                 // A refusal says nothing about earlier attempts, so a write with a session is
-                // retried.
-                if session {
+                // retried. Only the alarm of a run with users may last for ever.
+                if session && !(full && self.has_users && !prober) {
                     client.pending = Some(pending);
                 } else if prober {
                     client.begun = 0;

@@ -7,13 +7,14 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::rc::Rc;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
 use futures::FutureExt;
 use futures::channel::oneshot;
-use futures::future::{AbortHandle, BoxFuture, LocalBoxFuture, abortable};
+use futures::future::{BoxFuture, LocalBoxFuture};
 
 use kvraft_net::runtime::{Runtime, SimulatedRuntime, unconstrained};
 use kvraft_net::sync::lock;
@@ -21,7 +22,7 @@ use kvraft_types::{Instant, Random};
 
 #[derive(Default)]
 pub struct Executor {
-    tasks: RefCell<Tasks>,
+    tasks: Rc<RefCell<Tasks>>,
     woken: Arc<Mutex<BTreeSet<u64>>>,
     requests: Arc<Requests>,
 }
@@ -33,11 +34,14 @@ struct Tasks {
 }
 
 /// Cancels its task when it is dropped.
-pub struct TaskGuard(AbortHandle);
+pub struct TaskGuard {
+    tasks: Rc<RefCell<Tasks>>,
+    number: u64,
+}
 
 impl Drop for TaskGuard {
     fn drop(&mut self) {
-        self.0.abort();
+        self.tasks.borrow_mut().by_number.remove(&self.number);
     }
 }
 
@@ -57,9 +61,8 @@ impl Executor {
     }
 
     pub fn spawn_guarded(&self, task: impl Future<Output = ()> + 'static) -> TaskGuard {
-        let (task, handle) = abortable(task);
-        self.spawn(task.map(drop));
-        TaskGuard(handle)
+        self.spawn(task);
+        TaskGuard { tasks: Rc::clone(&self.tasks), number: self.tasks.borrow().spawned }
     }
 
     pub fn has_woken_tasks(&self) -> bool {

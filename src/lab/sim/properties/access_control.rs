@@ -23,7 +23,7 @@ use kvraft_types::{LogIndex, NodeId, Revision};
 pub static RULE: Rule = Rule {
     name: "access control",
     section: "docs/security.md",
-    says: "a request is denied if and only if its caller lacks the right in the state that serves it",
+    says: "a request is denied exactly if its caller lacks the right in the state that serves it",
 };
 
 /// Users and roles after the last entry that any node has applied, and the decisions so far.

@@ -53,3 +53,7 @@ impl RunningCluster {
 pub fn cluster_config(status: &ClusterStatus) -> Option<ClusterConfig> {
     ClusterConfig::read(&ClusterDirectory::at(&status.directory).ok()?.cluster_toml()).ok()
 }
+
+pub fn has_lease_reads(status: &ClusterStatus) -> bool {
+    cluster_config(status).is_some_and(|config| config.timings.lease_clock_error_millis.is_some())
+}

@@ -84,8 +84,8 @@ impl WatchService {
                 },
                 room = ready(&mut stream, &access, &replies) => {
                     let Ok(room) = room else { return Ok(()) };
-                    // A client with a password has no token yet. After this error it connects again,
-                    // logs in, and resumes its watches.
+                    // A client with a password has no token yet. After this error it connects
+                    // again, logs in, and resumes its watches.
                     if began_without_login && access.is_denied(Requirement::Login) {
                         return Err(Status::unavailable("authentication was enabled: log in"));
                     }

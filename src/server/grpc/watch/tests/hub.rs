@@ -96,13 +96,14 @@ async fn a_feed_that_waits_for_memory_delivers_the_changes_that_hold_some() {
     feed.watch(key(0), EventFilter::ALL, Some(Revision(1))).unwrap();
     let (synced, _) = feed.watch(key(1), EventFilter::ALL, None).unwrap();
     let _others = [8, 8, 3].map(|parts| budget.try_reserve(Class::Large, parts << 18).unwrap());
-    assert!(matches!(feed.next(), FeedOutput::Later) && feed.waits_for_memory());
+    assert!(matches!(feed.next(), FeedOutput::Later));
+    assert!(feed.wait_for_turn().now_or_never().is_none());
     for _ in 0..3 {
         store.put(1, 1);
         while hub.step() {}
         assert!(feed.wait_for_turn().now_or_never().is_some());
         assert!(matches!(feed.next(), FeedOutput::Events { watch, .. } if watch == synced));
-        assert!(feed.waits_for_memory());
+        assert!(feed.wait_for_turn().now_or_never().is_none());
     }
 }
 
