@@ -108,7 +108,7 @@ mod types;
 pub use reader::BadLine;
 #[doc(hidden)]
 pub use {
-    count::Count,
+    count::{CallSummary, Count, Ending},
     event::{Event, Type},
     reader::Reader,
     types::*,

@@ -1,8 +1,15 @@
 //! Steps of a request: those of a transaction at any depth, or else the request itself.
 
-use super::message::{Delete, Id, Put, Range, Request, Response};
+use super::message::{Delete, Expected, Id, Put, Range, Request, Response};
 
 impl Request {
+    /// True for a transaction that creates one key with a lease, if the key is absent.
+    pub(crate) fn is_lock_transaction(&self) -> bool {
+        let Request::Txn { compare, success, .. } = self else { return false };
+        matches!((&compare[..], &success[..]), ([(key, Expected::Absent)], [Request::Put(put)])
+            if put.key == *key && put.lease != Id::NONE)
+    }
+
     pub fn get(key: String) -> Request {
         Request::Range(Range { key, ..Range::default() })
     }

@@ -17,7 +17,12 @@ pub(super) fn check<'a>(
 ) -> Checked<'a> {
     let Request::Txn { compare, success, failure } = request else { return Ok(()) };
     let Response::Txn { succeeded, responses } = response else { return Ok(()) };
-    check_branch(model, compare, *succeeded)?;
+    check_branch(model, compare, *succeeded).map_err(|mut finding| {
+        if *succeeded && request.is_lock_transaction() {
+            finding.rule = Rule::Lock;
+        }
+        finding
+    })?;
     let branch = if *succeeded { success } else { failure };
     branch.iter().zip(responses).try_for_each(|(step, (_, it))| check(model, step, it))
 }

@@ -118,7 +118,7 @@ impl Evidence<'_> {
 }
 
 pub(super) struct Finding<'a> {
-    rule: Rule,
+    pub rule: Rule,
     form: Option<Form>,
     topic: Option<Topic<'a>>,
     evidence: Vec<Evidence<'a>>,

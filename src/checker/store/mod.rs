@@ -155,17 +155,28 @@ pub struct Counts {
     /// Transactions of several steps that succeeded.
     pub transactions: u64,
     pub events: u64,
+    /// Locks that were acquired, from the lock service or by a transaction.
     pub locks: u64,
+    /// Requests that name a lease.
+    pub leases: u64,
 }
 
 impl Counts {
     pub fn of(history: &History) -> Counts {
+        Counts::when(history, |_| true)
+    }
+
+    /// Counts only the responses whose time, in nanoseconds, meets a condition.
+    pub fn when(history: &History, is_counted: impl Fn(u64) -> bool) -> Counts {
         let mut counts = Counts::default();
-        for answer in history.messages.exchanges.iter().flat_map(|it| it.answers()) {
-            counts.responses += u64::from(!answer.is_error());
+        let answers = history.messages.exchanges.iter().flat_map(|exchange| exchange.answers());
+        for answer in answers.filter(|answer| !answer.is_error() && is_counted(answer.ended())) {
+            counts.responses += 1;
+            counts.leases += u64::from(answer.to.request.lease().is_some());
             match answer.response() {
-                Response::Txn { succeeded: true, responses } if responses.len() > 1 => {
-                    counts.transactions += 1;
+                Response::Txn { succeeded: true, responses } => {
+                    counts.transactions += u64::from(responses.len() > 1);
+                    counts.locks += u64::from(answer.to.request.is_lock_transaction());
                 }
                 Response::Watch(message) => counts.events += message.events.len() as u64,
                 Response::Lock { .. } => counts.locks += 1,

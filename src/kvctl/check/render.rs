@@ -155,11 +155,12 @@ fn explain_verdict(printed: &CheckJson<'_>, checked: &CheckResult<'_>) -> String
     if let Some(why) = checked.why_without_evidence() {
         return format!("{why}, so nothing was checked");
     }
-    let keys = counted(printed.keys as u64, "key");
     if printed.keys_unknown > 0 {
+        let keys = counted(printed.keys as u64, "key");
         return format!("{} of {keys} could not be decided", printed.keys_unknown);
     }
-    let operations = counted(checked.history.operations.len() as u64, "operation");
+    let keys = counted(checked.history.keys.len() as u64, "key");
+    let operations = counted(checked.history.calls().count() as u64, "operation");
     format!("{operations} on {keys} in {}", short_duration(checked.elapsed))
 }
 

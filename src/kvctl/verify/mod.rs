@@ -93,10 +93,11 @@ Workloads: register (reads, writes), cas (compare-and-swap) and multi-key (appen
 native protocol. txn (transactions on several keys), lease (keys attached to leases that are kept
 alive, revoked or left to expire), lock (locks built from leases and transactions; some holders
 crash) and lock-service (the same with etcd's lock service, where clients wait for their turn) use
-etcd's API. watch observes the other workloads with two watches on each node. kubernetes
-(the requests of its API server, and all others of etcd's data API) runs beside the others, or
-beside register. With the fault compact, it also compacts, and ends with a transaction that makes
-etcd's members diverge: see `kvctl help docs verification`. all selects every workload.
+etcd's API. So do watch (of the other workloads, on each node) and kubernetes (the requests of its
+API server, and all others of etcd's data API). These six run beside register, unless one of the
+first three is selected. With the fault compact, kubernetes also compacts, and ends with a
+transaction that makes etcd's members diverge: see `kvctl help docs verification`. all selects every
+workload.
 
 Faults: partition, isolate, one-way, rings, bridge, cut, stall, delay, loss, dup, reorder, rate,
 pause, kill, terminate, crash-loop, slow-cpu, memory, clock, disk, corrupt (see kvctl chaos --help),
@@ -492,7 +493,7 @@ fn verdict_report(Judgement { record, result, known_bugs, .. }: &Judgement) -> V
     VerdictReport {
         verdict: result.verdict.name().to_owned(),
         seed: record.seed,
-        operations: record.history().operations.len() as u64,
+        operations: record.history().calls().count() as u64,
         violations,
     }
 }

@@ -17,5 +17,5 @@ mod watch_recorder;
 
 pub use call::{Call, CallKind, WATCH, progress_request};
 pub use call_recorder::CallRecorder;
-pub use generator::{Generator, GeneratorOptions, StreamPlan};
+pub use generator::{Generator, GeneratorOptions, StreamPlan, weights};
 pub use messages::Sink;

@@ -41,7 +41,7 @@ pub enum WorkloadKind {
     Lock,
     /// Locks through etcd's lock service. Clients wait for their turn.
     LockService,
-    /// Watches of the other clients' keys, through every node. Only watch clients use them.
+    /// Watches of the other clients' keys, through every node.
     Watch,
     /// Requests in the manner of Kubernetes. They take turns from the other workloads.
     Kubernetes,
@@ -62,11 +62,6 @@ impl WorkloadKind {
     /// Returns true if the kind uses leases, which a Byzantine cluster refuses.
     pub fn needs_leases(self) -> bool {
         matches!(self, WorkloadKind::Lease | WorkloadKind::Lock | WorkloadKind::LockService)
-    }
-
-    /// Returns true if the clients' generator draws the operations and keys of the kind.
-    pub fn is_generated(self) -> bool {
-        !matches!(self, WorkloadKind::Watch | WorkloadKind::Kubernetes)
     }
 
     pub fn name(self) -> &'static str {

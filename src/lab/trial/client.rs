@@ -17,8 +17,7 @@
 
 use bytes::Bytes;
 
-use super::history_writer::OperationEnd;
-use super::planned_operation::PlannedOperation;
+use super::history_writer::{OperationEnd, PlannedOperation};
 use super::recorder::native::RecordedClient;
 use super::workload::WorkloadReads;
 use kvraft_checker::history::{Call, Found, Outcome};
@@ -34,7 +33,7 @@ pub(crate) async fn perform(
     planned: &PlannedOperation,
     reads: WorkloadReads,
 ) -> OperationEnd {
-    let key = planned.key();
+    let key = &planned.key;
     let done = match &planned.call {
         Call::Read => {
             read(client, key, reads).await.map(|(found, rev)| ok(Found::Value(found), rev))

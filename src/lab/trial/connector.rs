@@ -5,9 +5,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::credentials::{ClientCredentials, connect};
-use super::history_writer::OperationEnd;
+use super::history_writer::{OperationEnd, PlannedOperation};
 use super::node_endpoints::NodeEndpoints;
-use super::planned_operation::PlannedOperation;
 use super::recorder::native::RecordedClient;
 use super::recorder::{EtcdTap, Recorder};
 use super::workload::WorkloadReads;
@@ -116,31 +115,35 @@ impl Connector {
 pub struct NodeClients {
     pub node: NodeId,
     native: Option<kvraft_client::Client>,
-    etcd: Option<Client>,
+    pub(crate) etcd: Option<Client>,
     recorder: Option<Rc<Recorder>>,
 }
 
 impl NodeClients {
-    /// Performs an operation, through the native API if its kind and the node allow that.
+    /// Performs an operation, through the native API if the node has it.
     pub async fn perform(&self, planned: &PlannedOperation, reads: WorkloadReads) -> OperationEnd {
-        match (self.native.as_ref().filter(|_| !planned.kind.needs_etcd_api()), &self.etcd) {
-            (Some(client), _) => {
-                let recorder = self.recorder.as_deref().map(|recorder| (recorder, self.node));
-                client::perform(RecordedClient { client, recorder }, planned, reads).await
-            }
-            (None, Some(etcd)) => {
-                let mut ended = etcd::perform(etcd, planned, reads).await;
-                // Unlike kvraft, etcd may apply a write that it answers with this error.
-                let is_full = |why: &String| Reason::of_text(why) == Some(Reason::NoSpace);
-                if self.native.is_none() && ended.error.as_ref().is_some_and(is_full) {
-                    ended.outcome = Outcome::Unknown;
-                }
-                ended
-            }
-            (None, None) => {
-                let error = Some("the node does not serve etcd's API".to_owned());
-                OperationEnd { outcome: Outcome::Failed, error }
-            }
+        let Some(client) = &self.native else {
+            return self.perform_with_etcd_api(planned, reads).await;
+        };
+        let recorder = self.recorder.as_deref().map(|recorder| (recorder, self.node));
+        client::perform(RecordedClient { client, recorder }, planned, reads).await
+    }
+
+    pub async fn perform_with_etcd_api(
+        &self,
+        planned: &PlannedOperation,
+        reads: WorkloadReads,
+    ) -> OperationEnd {
+        let Some(client) = &self.etcd else {
+            let error = Some("the node does not serve etcd's API".to_owned());
+            return OperationEnd { outcome: Outcome::Failed, error };
+        };
+        let mut ended = etcd::perform(client, planned, reads).await;
+        // Unlike kvraft, etcd may apply a write that it answers with this error.
+        let is_full = |why: &String| Reason::of_text(why) == Some(Reason::NoSpace);
+        if self.native.is_none() && ended.error.as_ref().is_some_and(is_full) {
+            ended.outcome = Outcome::Unknown;
         }
+        ended
     }
 }

@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use super::watchers::WatchPeriod;
+use super::watch_observations::WatchPeriod;
 use kvraft_control::{EventKind, NodeStatus};
 use kvraft_types::NodeId;
 

@@ -37,7 +37,7 @@ pub(crate) fn count_where(
             let uses_lease = |it: &Operation| {
                 it.lease.is_some() || matches!(it.call, Call::KeepAlive | Call::Revoke)
             };
-            (count(uses_lease), "uses of a lease")
+            (count(uses_lease).max(messages.leases), "uses of a lease")
         }
         Property::Locks => {
             (count(|it| matches!(it.call, Call::Acquire(_))).max(messages.locks), "acquired locks")

@@ -56,7 +56,8 @@ impl Exposure {
         let faults = seen.faults.values().map(|it| it.period.clone());
         let disturbed = merged(faults.chain(seen.actions.iter().map(|it| it.period.clone())));
         let is_disturbed = |it: &Operation| contains(&disturbed, it.ended.and_then(|at| at.time));
-        let count = |it| evidence::count_where(it, history, Counts::default(), is_disturbed).0;
+        let messages = Counts::when(history, |time| contains(&disturbed, Some(time)));
+        let count = |property| evidence::count_where(property, history, messages, is_disturbed).0;
         let is_power_cut = |it: &&TimedFault| is_power_cut(it, history, seen, nodes.len());
         Exposure {
             cut_off_reads: nodes.iter().map(|it| cut_off_reads(*it, history, seen, nodes)).sum(),

@@ -12,20 +12,19 @@ use super::check::{TrialCheck, Unmet};
 use super::connector::{Connector, FINAL_TIMEOUT};
 use super::disturbances::ActionKind;
 use super::exposure::Untested;
-use super::generator::{KeyPrefixes, lease_id_range};
 use super::history_handle::HistoryHandle;
-use super::history_writer::{Invocation, RecordedHistory};
+use super::history_writer::{Invocation, PlannedOperation, RecordedHistory};
 use super::leader_monitor::LeaderMonitor;
-use super::load_generator::{LoadGenerator, StoppedLoad};
+use super::load_generator::LoadGenerator;
 use super::node_endpoints::NodeEndpoints;
 use super::obstacles::{self, Obstacle};
-use super::planned_operation::PlannedOperation;
+use super::prefixes::{KeyPrefixes, lease_id_range};
 use super::recorder::Recorder;
 use super::recovery::Recovery;
-use super::replicas::{compare, last_revision};
-use super::watchers::WatchObservations;
+use super::replicas::compare;
+use super::watch_observations::WatchObservations;
 use super::wording::node_list;
-use super::workload::{WorkloadKind, WorkloadReads};
+use super::workload::WorkloadReads;
 use kvraft_checker::history::{Call, Outcome};
 use kvraft_client::prefix_end;
 use kvraft_config::Address;
@@ -57,7 +56,7 @@ pub struct FinalChecks {
     /// Time from the start until the clients were stopped.
     pub worked: Duration,
     pub expectations: Vec<TrialCheck>,
-    /// Observations of the watch clients, if there were any.
+    /// Observations of the watches, if there were any.
     pub seen: Option<WatchObservations>,
 }
 
@@ -75,9 +74,9 @@ pub struct CheckedNodes {
 /// 1. The cluster recovers.
 /// 2. It serves writes and every other kind of request again, and the clients stop.
 /// 3. Leases end by themselves.
-/// 4. The watch clients reach the last revision.
-/// 5. Every key is read through every running node, or through those in `known` if the supervisor
+/// 4. Every key is read through every running node, or through those in `known` if the supervisor
 ///    does not respond.
+/// 5. The watches reach the last write.
 /// 6. The replicas are compared.
 /// 7. No term had more than one leader. In a Byzantine cluster: only liars are convicted.
 /// 8. No node has exited without a fault.
@@ -110,7 +109,7 @@ pub async fn run_final_checks(
     let mut nodes = running(supervisor).await.unwrap_or_else(|| known.to_vec());
     nodes.retain(|it| !omitted.contains(&it.node));
     let mut checked = CheckedNodes { count: nodes.len(), omitted: untested, hindered: None };
-    let objects = load.objects.clone();
+    let etcd_workloads = load.etcd_workloads.clone();
     let connector = load.connector.clone();
     let mut checks = stop_and_read(load, nodes, history_handle, monitor, can_see).await;
     checks.expectations.insert(0, recovery);
@@ -130,12 +129,12 @@ pub async fn run_final_checks(
     let mut follows_failed_transaction = false;
     // The transaction below would conceal an earlier difference, or race with other writes: those
     // of another client, or old ones that an obstacle holds back.
-    if let Some(objects) = objects
+    if let Some(workloads) = etcd_workloads
         && compared.as_ref().is_ok_and(|equal| equal.is_quiet)
         && interference().await.is_empty()
     {
         let again = compare(supervisor, &connector, &omitted, &interference);
-        compared = match objects.fail_on_compacted_read(again).await {
+        compared = match workloads.fail_on_compacted_read(again).await {
             Some(Err(Unmet::Broken(how))) => {
                 follows_failed_transaction = true;
                 Err(Unmet::Broken(format!("after a failed transaction, {how}")))
@@ -180,9 +179,10 @@ pub(super) async fn stop_and_read(
     let worked = Duration::from_nanos(history_handle.now());
     let connector = &load.connector.clone();
     let prefixes = load.prefixes.clone();
-    let objects = load.objects.clone();
+    let etcd_workloads = load.etcd_workloads.clone();
     let lanes = load.reader_lanes.clone();
-    let StoppedLoad { prefix, has_leases, watchers, .. } = load.stop().await;
+    let has_leases = load.has_leases;
+    load.stop().await;
     let voters = without_learners(&nodes, connector).await;
     // A learner serves linearizable reads only through the native API.
     let nodes = if connector.engine.has_native_api() { nodes } else { voters.clone() };
@@ -194,22 +194,13 @@ pub(super) async fn stop_and_read(
             check_leases_expire(&prefixes, &voters, connector, history_handle).await,
         ));
     }
-    let mut seen = None;
-    if let Some(watchers) = watchers {
-        let last = match connector.unrecorded_client(&nodes) {
-            Some(client) => last_revision(&client, (prefix + "\0").into()).await,
-            None => Err(NO_NODE.to_owned()),
-        };
-        let watched = watchers.finish_on(&nodes, last).await;
-        seen = Some(watched.0);
-        expectations.push(watched.1);
-    }
     let keys = history_handle.keys();
     expectations
         .push(read_everywhere(&keys, &nodes, connector, &lanes, history_handle, can_see).await);
-    if let Some(objects) = objects {
-        expectations.push(objects.finish(&nodes).await);
+    if let Some(workloads) = &etcd_workloads {
+        expectations.extend(workloads.finish(&nodes).await);
     }
+    let seen = etcd_workloads.map(|workloads| workloads.observations());
     FinalChecks { worked, expectations, seen }
 }
 
@@ -277,7 +268,7 @@ async fn check_leases_expire(
             living.extend(all.into_iter().filter(|lease| ours.contains(&lease.0)));
         }
         let mut keys = 0;
-        for prefix in [prefixes.keys.clone(), prefixes.lock_service.clone()] {
+        for prefix in [prefixes.objects(), prefixes.lock_service.clone()] {
             let key = Bytes::from(prefix);
             let range_end = prefix_end(&key);
             // With `keys_only`, etcd 3.7 omits the leases (etcd-io/etcd#22209).
@@ -353,7 +344,7 @@ async fn read_at(
     };
     let process = history_handle.process(lane);
     for (index, key) in keys.iter().enumerate() {
-        let planned = PlannedOperation::of(WorkloadKind::Register, key, Call::Read);
+        let planned = PlannedOperation { key: key.clone(), call: Call::Read };
         let invocation = Invocation { process, node: client.node.0, operation: planned };
         history_handle.invoke(&invocation);
         let ended = client.perform(&invocation.operation, WorkloadReads::Linearizable).await;

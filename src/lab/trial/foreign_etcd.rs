@@ -18,9 +18,9 @@ use super::check::Unmet;
 use super::connector::Connector;
 use super::credentials::ClientCredentials;
 use super::experiment::{ExperimentError, FaultLog, Faults};
-use super::generator::KeyPrefixes;
 use super::history_handle::HistoryHandle;
 use super::node_endpoints::NodeEndpoints;
+use super::prefixes::KeyPrefixes;
 use super::quota::{NoRoom, QuotaGuard};
 use super::scenario_runner::TimedMessage;
 use super::verdict::ClusterDescription;
@@ -41,7 +41,8 @@ const COMPARISONS: usize = 3;
 /// Returns the damage that a workload can do to a version of etcd.
 pub fn danger(kind: WorkloadKind, version: &str) -> Option<String> {
     let affected = Version::new(3, 5, 0)..Version::new(3, 5, 7);
-    (kind == WorkloadKind::Transaction && affected.contains(&Version::parse(version)?)).then(|| {
+    let is_exposed = matches!(kind, WorkloadKind::Transaction | WorkloadKind::Kubernetes);
+    (is_exposed && affected.contains(&Version::parse(version)?)).then(|| {
         format!(
             "a read-only transaction that times out can crash etcd {version} \
              (etcd-io/etcd#14110, #14895)"
@@ -222,6 +223,7 @@ mod tests {
         let versions = ["3.4.2", "3.5.0-rc.1", "3.5.6", "3.5.7", "3.5.30", "3.6.0"];
         let unsafe_for = |kind| versions.into_iter().filter(move |it| danger(kind, it).is_some());
         assert!(unsafe_for(WorkloadKind::Transaction).eq(["3.5.0-rc.1", "3.5.6"]));
+        assert_eq!(unsafe_for(WorkloadKind::Kubernetes).count(), 2);
         assert_eq!(unsafe_for(WorkloadKind::Lock).count(), 0);
     }
 }

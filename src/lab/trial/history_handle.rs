@@ -11,11 +11,8 @@ use super::check::TrialCheck;
 use super::history_writer::{
     HistoryWriter, Invocation, OperationEnd, RecordedHistory, TrialProgress,
 };
-use super::lease_tracker::{LeaseTracker, unknown_revoke_events};
-use kvraft_checker::history::Event;
 use kvraft_checker::history::message::{Line, Note};
 use kvraft_config::steady_clock::{steady_millis, to_calendar};
-use kvraft_types::LeaseId;
 
 /// Clock and history. Clones are cheap and share both.
 #[derive(Clone)]
@@ -30,7 +27,8 @@ struct SharedHistory {
     /// Next process on each lane.
     processes: RefCell<Vec<u64>>,
     writer: RefCell<Option<HistoryWriter>>,
-    leases: RefCell<LeaseTracker>,
+    /// Number of active clock faults.
+    clock_faults: Cell<u32>,
     has_messages: Cell<bool>,
 }
 
@@ -39,9 +37,9 @@ pub struct ClockFaultGuard(HistoryHandle);
 
 impl Drop for ClockFaultGuard {
     fn drop(&mut self) {
-        let mut leases = self.0.inner.leases.borrow_mut();
-        leases.end_clock_fault();
-        self.0.tell_model(Note::WrongClock(leases.has_clock_fault()));
+        let faults = &self.0.inner.clock_faults;
+        faults.update(|count| count - 1);
+        self.0.tell_model(Note::WrongClock(faults.get() > 0));
     }
 }
 
@@ -56,7 +54,7 @@ impl HistoryHandle {
             lanes: lanes.max(1),
             processes: RefCell::new((0..lanes.max(1)).collect()),
             writer: RefCell::new(Some(HistoryWriter::new(out))),
-            leases: RefCell::default(),
+            clock_faults: Cell::default(),
             has_messages: Cell::new(false),
         };
         HistoryHandle { inner: Rc::new(inner) }
@@ -99,8 +97,6 @@ impl HistoryHandle {
         if let Some(writer) = &mut *self.inner.writer.borrow_mut() {
             writer.invoke(self.now(), invocation);
         }
-        let in_doubt = self.inner.leases.borrow_mut().invoke(self.now(), invocation);
-        in_doubt.into_iter().for_each(|lease| self.mark_lease_uncertain(lease));
     }
 
     /// Records a response. Must be called right after the response has arrived.
@@ -108,30 +104,17 @@ impl HistoryHandle {
         if let Some(writer) = &mut *self.inner.writer.borrow_mut() {
             writer.complete(self.now(), invocation, ended);
         }
-        self.inner.leases.borrow_mut().complete(self.now(), invocation, ended);
     }
 
-    /// Records a clock fault. Must be called right before the fault begins: see
-    /// [`lease_tracker`](super::lease_tracker).
+    /// Records a clock fault. Must be called right before the fault begins.
+    ///
+    /// The leader's clock measures the lifetime of a lease. If that clock runs fast or jumps ahead,
+    /// leases end too early for their holders, and no store can detect that. So the model promises
+    /// no lifetime to a lease that is alive meanwhile.
     pub fn begin_clock_fault(&self) -> ClockFaultGuard {
-        let in_doubt = self.inner.leases.borrow_mut().begin_clock_fault(self.now());
-        in_doubt.into_iter().for_each(|lease| self.mark_lease_uncertain(lease));
+        self.inner.clock_faults.update(|count| count + 1);
         self.tell_model(Note::WrongClock(true));
         ClockFaultGuard(self.clone())
-    }
-
-    fn mark_lease_uncertain(&self, lease: LeaseId) {
-        // This process does nothing else, so its lane does not matter.
-        for event in unknown_revoke_events(self.process(0), lease) {
-            self.note(event);
-        }
-    }
-
-    /// Records a line that is not an operation of a client, with the current time.
-    pub fn note(&self, event: Event) {
-        if let Some(writer) = &mut *self.inner.writer.borrow_mut() {
-            writer.note(&Event { time: Some(self.now()), ..event });
-        }
     }
 
     /// Records the first line for the checker's model.

@@ -12,11 +12,14 @@ use xxhash_rust::xxh3::Xxh3;
 
 use super::evidence::WriteCounts;
 use super::memory_limit::MemoryLimit;
-use super::planned_operation::PlannedOperation;
-use super::workload::WorkloadKind;
-use kvraft_checker::history::{
-    Call, Event, Found, History, Outcome, Reader, Step, TxnAction, Type,
-};
+use kvraft_checker::history::{Call, Event, Found, History, Outcome, Reader, Type};
+
+/// Operation on a register that a client is about to perform.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PlannedOperation {
+    pub key: String,
+    pub call: Call,
+}
 
 /// Outcome of an operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -93,17 +96,9 @@ impl HistoryWriter {
     /// Records a request that is about to be sent.
     pub fn invoke(&mut self, now: u64, invocation: &Invocation) {
         self.progress.begun += 1;
-        // The name of a lock of the service is not a key.
-        let is_key = invocation.operation.kind != WorkloadKind::LockService;
-        for key in invocation.operation.keys.iter().filter(|_| is_key) {
-            if !self.keys.contains(key) {
-                self.keys.insert(key.clone());
-            }
-        }
-        let event = Event {
-            value: argument(&invocation.operation),
-            ..event(now, Type::Invoke, invocation)
-        };
+        self.keys.insert(invocation.operation.key.clone());
+        let value = argument(&invocation.operation.call);
+        let event = Event { value, ..event(now, Type::Invoke, invocation) };
         self.write_event(&event);
     }
 
@@ -121,7 +116,9 @@ impl HistoryWriter {
         match &ended.outcome {
             Outcome::Ok { found, rev } => {
                 event.rev = *rev;
-                event.value = response_value(&invocation.operation, found);
+                if let Found::Value(value) = found {
+                    event.value = Some(text(value.as_ref()));
+                }
                 if !invocation.operation.call.only_looks() {
                     self.progress.acknowledged = Some(now);
                     self.progress.writes += 1;
@@ -131,11 +128,6 @@ impl HistoryWriter {
             Outcome::Failed | Outcome::Unknown => {}
         }
         self.write_event(&event);
-    }
-
-    /// Records a line from another source: that of a watch client, which sends no such requests.
-    pub fn note(&mut self, event: &Event) {
-        self.write_event(event);
     }
 
     fn write_event(&mut self, event: &Event) {
@@ -187,20 +179,13 @@ impl HistoryWriter {
 
 fn event(now: u64, kind: Type, invocation: &Invocation) -> Event {
     let Invocation { process, node, operation: planned } = invocation;
-    let lease = || planned.lease.map(|lease| lease.to_string());
-    let (key, lease) = match &planned.call {
-        Call::Txn(_) => (None, None),
-        Call::Grant(_) | Call::KeepAlive | Call::Revoke => (lease(), None),
-        Call::Release(_) => (Some(planned.key().to_owned()), None),
-        _ => (Some(planned.key().to_owned()), lease()),
-    };
     Event {
         process: *process,
         kind,
         f: planned.call.name().to_owned(),
-        key,
+        key: Some(planned.key.clone()),
         value: None,
-        lease,
+        lease: None,
         time: Some(now),
         node: Some(*node),
         rev: None,
@@ -209,71 +194,26 @@ fn event(now: u64, kind: Type, invocation: &Invocation) -> Event {
 }
 
 /// Returns the value of an `invoke` line.
-fn argument(planned: &PlannedOperation) -> Option<Value> {
-    match &planned.call {
-        // Watch clients record their own lines.
-        Call::Read | Call::Delete | Call::Watch { .. } => None,
+fn argument(call: &Call) -> Option<Value> {
+    match call {
         Call::Write(value) | Call::Append(value) => Some(text(Some(value))),
         Call::Cas { old, new } => Some(json!([text(old.as_ref()), text(new.as_ref())])),
-        Call::Txn(steps) => Some(transaction(&planned.keys, steps, None)),
-        Call::Grant(ttl) => Some(json!(["grant", ttl.as_millis() as u64])),
-        Call::KeepAlive => Some(json!(["keep-alive"])),
-        Call::Revoke => Some(json!(["revoke"])),
-        Call::Acquire(holder) => Some(json!(["acquire", text(Some(holder))])),
-        Call::Release(holder) => Some(json!(["release", text(Some(holder))])),
-    }
-}
-
-/// Returns the value of an `ok` line.
-fn response_value(planned: &PlannedOperation, found: &Found) -> Option<Value> {
-    match (&planned.call, found) {
-        (_, Found::Value(value)) => Some(text(value.as_ref())),
-        (_, Found::Life(ttl)) => Some(json!(["grant", ttl.as_millis() as u64])),
-        (Call::Txn(steps), Found::Values(values)) => {
-            Some(transaction(&planned.keys, steps, Some(values)))
-        }
         _ => None,
     }
 }
 
-/// Returns the steps of a transaction, with the values that its reads found if they are known.
-fn transaction(keys: &[String], steps: &[Step], found: Option<&[Option<Bytes>]>) -> Value {
-    let mut found = found.into_iter().flatten();
-    let step = |Step { key, deed }: &Step| {
-        let key = &keys[*key];
-        match deed {
-            TxnAction::Check(value) => json!(["check", key, text(value.as_ref())]),
-            TxnAction::Read => match found.next() {
-                Some(value) => json!(["read", key, text(value.as_ref())]),
-                None => json!(["read", key]),
-            },
-            TxnAction::Write(value) => json!(["write", key, text(Some(value))]),
-            TxnAction::Append(value) => json!(["append", key, text(Some(value))]),
-            TxnAction::Delete => json!(["delete", key]),
-        }
-    };
-    steps.iter().map(step).collect()
-}
-
 /// Converts a value to JSON. All values of a trial are text. Any other value was written by no one,
 /// and that remains true of its conversion.
-pub(super) fn text(value: Option<&Bytes>) -> Value {
+fn text(value: Option<&Bytes>) -> Value {
     value.map_or(Value::Null, |value| String::from_utf8_lossy(value).into())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::time::Duration;
-
-    use kvraft_types::LeaseId;
 
     fn asked(process: u64, call: Call) -> Invocation {
-        Invocation {
-            process,
-            node: 2,
-            operation: PlannedOperation::of(WorkloadKind::Register, "k", call),
-        }
+        Invocation { process, node: 2, operation: PlannedOperation { key: "k".to_owned(), call } }
     }
 
     fn done(rev: u64) -> OperationEnd {
@@ -318,55 +258,6 @@ mod tests {
                 (&invocation.operation.call, &ended.outcome)
             );
             assert_eq!((operation.process, operation.node), (invocation.process, Some(2)));
-        }
-    }
-
-    #[test]
-    fn transactions_leases_and_locks_are_read_back_with_their_names() {
-        let keys = ["a", "b"].map(str::to_owned).to_vec();
-        let value = |text: &'static str| Some(Bytes::from(text));
-        let steps = vec![
-            Step { key: 1, deed: TxnAction::Check(None) },
-            Step { key: 0, deed: TxnAction::Read },
-            Step { key: 1, deed: TxnAction::Append("[1.1]".into()) },
-            Step { key: 1, deed: TxnAction::Read },
-            Step { key: 0, deed: TxnAction::Delete },
-        ];
-        let of = |call| PlannedOperation {
-            kind: WorkloadKind::Lease,
-            keys: keys.clone(),
-            lease: None,
-            call,
-        };
-        let under = |call| PlannedOperation { lease: Some(LeaseId(5)), ..of(call) };
-        let found = Found::Values(vec![None, value("[1.1]")]);
-        let ttl = Duration::from_secs(3);
-        let ok = |found| Outcome::Ok { found, rev: Some(3) };
-        let nothing = || Found::Nothing;
-        let all = [
-            (of(Call::Txn(steps)), ok(found), "b", None),
-            (under(Call::Grant(ttl - Duration::from_secs(1))), ok(Found::Life(ttl)), "5", None),
-            (under(Call::Write("x".into())), ok(nothing()), "a", Some("5")),
-            (under(Call::KeepAlive), ok(nothing()), "5", None),
-            (under(Call::Acquire("1.2".into())), ok(nothing()), "a", Some("5")),
-            (under(Call::Release("1.2".into())), Outcome::Mismatch, "a", None),
-            (under(Call::Revoke), Outcome::Mismatch, "5", None),
-        ];
-        let mut writer = HistoryWriter::new(None);
-        for (now, (planned, outcome, ..)) in all.iter().enumerate() {
-            let invocation = Invocation { process: 1, node: 2, operation: planned.clone() };
-            writer.invoke(2 * now as u64, &invocation);
-            let ended = OperationEnd { outcome: outcome.clone(), error: None };
-            writer.complete(2 * now as u64 + 1, &invocation, &ended);
-        }
-        assert_eq!(writer.progress().writes, 4, "a keep-alive is not a write");
-        let recording = writer.finish();
-        assert_eq!(recording.trouble, None);
-        let History { keys, operations, .. } = &recording.history;
-        for (operation, (planned, outcome, key, lease)) in operations.iter().zip(&all) {
-            assert_eq!((operation.call.name(), &operation.outcome), (planned.call.name(), outcome));
-            assert_eq!(keys[operation.key].name, *key);
-            assert_eq!(operation.lease.map(|index| keys[index].name.as_str()), *lease);
         }
     }
 

@@ -20,12 +20,11 @@
 //!   ([`history_writer`]).
 //! - *An unknown write remains possible forever*, and each one doubles the number of cases for the
 //!   checker. Keys are therefore used for a few hundred operations and then left alone
-//!   ([`generator`]).
+//!   ([`registers`]).
 //! - *A clock that runs fast ends leases too early*, and no store can detect that. A lease that is
-//!   alive during a clock fault therefore has no guaranteed lifetime ([`lease_tracker`]).
-//! - *A watch client cannot know what it did not receive.* It therefore reports how far it has come
-//!   only when the store has confirmed it. In the end, all watch clients must reach the last
-//!   revision ([`watchers`]).
+//!   alive during a clock fault therefore has no guaranteed lifetime ([`history_handle`]).
+//! - *A watch that receives nothing is never wrong.* In the end, the watches on every node must
+//!   therefore reach the last write ([`etcd_workloads`]).
 //! - *Faults outlive the process that injected them*, if that process is killed. Each fault
 //!   therefore carries its own end ([`nemesis`]).
 //! - *A cluster that answers no request is never wrong.* After the last fault, it must therefore be
@@ -53,7 +52,6 @@ pub mod admin_action;
 mod calm_periods;
 pub mod check;
 pub mod client;
-mod completion;
 pub mod connector;
 pub mod convictions;
 pub mod credentials;
@@ -62,22 +60,19 @@ mod disturbances;
 pub mod drill;
 pub mod engine_fit;
 pub mod etcd;
+pub mod etcd_workloads;
 pub mod evidence;
 pub mod experiment;
 pub mod exposure;
 pub mod final_checks;
 pub mod foreign_etcd;
-pub mod generator;
 mod healing;
 pub mod history_handle;
 pub mod history_writer;
 mod injected_fault;
 pub mod known_bugs;
-pub mod kubernetes;
 pub mod leader_monitor;
-pub mod lease_tracker;
 pub mod load_generator;
-pub mod lock_service;
 pub mod maintenance;
 pub mod memory_limit;
 pub mod nemesis;
@@ -85,7 +80,7 @@ mod node_counters;
 pub mod node_endpoints;
 mod node_exits;
 pub mod obstacles;
-pub mod planned_operation;
+pub mod prefixes;
 mod probes;
 pub mod program_link;
 pub mod properties;
@@ -94,6 +89,7 @@ pub mod rare_states;
 mod reader;
 pub mod recorder;
 mod recovery;
+pub mod registers;
 pub mod replay_steps;
 mod replicas;
 pub mod report;
@@ -105,7 +101,7 @@ pub mod statistics;
 pub mod summary;
 pub mod users;
 pub mod verdict;
-pub mod watchers;
+pub mod watch_observations;
 pub mod wording;
 pub mod workload;
 

@@ -19,18 +19,18 @@ use tokio::task::{JoinHandle, JoinSet, spawn_local};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::connector::{Connector, NodeClients};
-use super::generator::{Generator, KeyPool, KeyPrefixes, lease_id_range};
+use super::etcd_workloads::groups::{Compaction, GroupOptions, Groups};
+use super::etcd_workloads::{EtcdWorkloads, Member};
 use super::history_handle::HistoryHandle;
-use super::history_writer::{Invocation, OperationEnd};
-use super::kubernetes::{Compaction, GENERATED, Member, Objects};
+use super::history_writer::Invocation;
 use super::node_endpoints::NodeEndpoints;
+use super::prefixes::{KeyPrefixes, lease_id_range};
 use super::probes::Probes;
 use super::reader::Reader;
-use super::watchers::{Aim, Watchers};
-use super::workload::{Workload, WorkloadKind};
-use kvraft_checker::history::{Found, Outcome};
+use super::registers::{KeyPool, RegisterOperations};
+use super::workload::Workload;
+use kvraft_checker::history::Outcome;
 use kvraft_etcd_client::Options;
-use kvraft_requests::GeneratorOptions;
 use kvraft_types::{NodeId, Random};
 
 /// Number of operations that a client performs on one node before it switches to another.
@@ -42,18 +42,6 @@ const MAX_REFUSALS: u32 = 3;
 const RECONNECT_DELAY: Duration = Duration::from_millis(20);
 /// Timeout for a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
-/// Share of the clients' turns for the workload `kubernetes`.
-const KUBERNETES_SHARE: f64 = 0.2;
-/// Average number of its requests between two compactions. They leave watches a past to start from.
-const COMPACTION_INTERVAL: u64 = 1_000;
-
-/// Total size of its large values: this part of the room in the quota, up to a maximum.
-const LARGE_VALUES_DIVISOR: u64 = 32;
-const MAX_LARGE_BYTES: u64 = 6 << 20;
-
-/// Length up to which it pads some of its other values.
-const PADDING: usize = 1_000;
-
 /// Share of the rate for the readers of all nodes.
 const READERS_SHARE: f64 = 0.25;
 
@@ -67,11 +55,11 @@ pub struct LoadGenerator {
     last_reader: Option<Reader>,
     /// Lane of each node's reader and final reads. Nodes that join share the last lane.
     pub(super) reader_lanes: BTreeMap<NodeId, u64>,
-    remainder: StoppedLoad,
+    /// True if the clients may leave leases.
+    pub(super) has_leases: bool,
     pub(super) connector: Connector,
     pub(super) prefixes: KeyPrefixes,
-    /// Workload `kubernetes`, if it runs.
-    pub(super) objects: Option<Rc<Objects>>,
+    pub(super) etcd_workloads: Option<Rc<EtcdWorkloads>>,
     pub(super) probes: Rc<Probes>,
     /// Probes and short watches, which end with the clients.
     _side_tasks: JoinSet<()>,
@@ -93,36 +81,17 @@ pub struct LoadOptions<'a> {
     pub room: Option<u64>,
 }
 
-/// Remains of the load after the clients have ended.
-pub struct StoppedLoad {
-    /// Prefix of all keys.
-    pub prefix: String,
-    /// True if the clients may have left leases.
-    pub has_leases: bool,
-    /// First unused lane of the history.
-    pub lane: u64,
-    pub watchers: Option<Watchers>,
-}
-
 impl LoadGenerator {
-    /// Starts the clients. They use the lanes of `history_handle` from 0 on, and the watch clients
-    /// use the next ones. Must run on a `LocalSet`.
+    /// Starts the clients. They use the lanes of `history_handle` from 0 on, and the readers use
+    /// the next ones. Must run on a `LocalSet`.
     pub fn start(options: LoadOptions<'_>, history_handle: &HistoryHandle) -> LoadGenerator {
         let mut side_tasks = JoinSet::new();
-        let objects = start_kubernetes(&options, history_handle, &mut side_tasks);
+        let etcd_workloads = start_etcd_workloads(&options, history_handle, &mut side_tasks);
         let LoadOptions { workload, seed, prefixes, nodes, connector, has_readers, .. } = options;
         let probes =
             Probes::start(workload, &prefixes, nodes, &connector, history_handle, &mut side_tasks);
-        let prefix = &prefixes.keys;
         let (stop, stopped) = watch::channel(false);
-        let leases = lease_id_range(history_handle.began_unix_millis());
-        let keys = Rc::new(RefCell::new(KeyPool::below(prefixes.clone(), leases, workload)));
-        let watchers = workload.is_watched().then(|| {
-            let keys = keys.clone();
-            let aim: Aim = Rc::new(move |random| keys.borrow().aim(random));
-            let lane = u64::from(workload.clients);
-            Watchers::start(seed, prefix, &aim, nodes, lane, history_handle, &connector)
-        });
+        let keys = Rc::new(RefCell::new(KeyPool::below(&prefixes.keys, workload)));
         let shared_nodes = Rc::new(RefCell::new(nodes.to_vec()));
         let interval = |clients: f64, share: f64| {
             Duration::from_secs_f64(clients / (f64::from(workload.rate) * share))
@@ -131,11 +100,11 @@ impl LoadGenerator {
         let worker = |number: u32| Worker {
             lane: number.into(),
             process: history_handle.process(number.into()),
-            generator: Generator::new(seed, number, workload),
+            operations: RegisterOperations::new(seed, number, workload),
             // A separate source, so that switching nodes does not change the operations.
             random: Random::from_seed(seed ^ u64::from(number + 1).wrapping_mul(0x9e37_79b9)),
             keys: keys.clone(),
-            objects: objects.clone(),
+            etcd_workloads: etcd_workloads.clone(),
             nodes: shared_nodes.clone(),
             interval: interval(workload.clients.into(), workers_share),
             connector: connector.clone(),
@@ -145,13 +114,7 @@ impl LoadGenerator {
         };
         let clients = (0..workload.clients).map(worker);
         let mut clients = Vec::from_iter(clients.map(|worker| spawn_local(worker.run())));
-        let (clients_lanes, watcher_lanes) = LoadGenerator::lanes(workload, nodes);
-        let left = StoppedLoad {
-            prefix: prefix.to_owned(),
-            has_leases: workload.has_leases(),
-            lane: clients_lanes + watcher_lanes,
-            watchers,
-        };
+        let first_reader = u64::from(workload.clients);
         let reader = |(lane, node): (u64, &NodeEndpoints)| Reader {
             node: node.clone(),
             lane,
@@ -162,19 +125,20 @@ impl LoadGenerator {
             history_handle: history_handle.clone(),
             stopped: stopped.clone(),
         };
-        let readers = Vec::from_iter((left.lane..).zip(nodes).filter(|_| has_readers).map(reader));
+        let readers =
+            Vec::from_iter((first_reader..).zip(nodes).filter(|_| has_readers).map(reader));
         let last_reader = readers.last().cloned();
         clients.extend(readers.into_iter().map(|reader| spawn_local(reader.run())));
         LoadGenerator {
             stop,
             nodes: shared_nodes,
             last_reader,
-            reader_lanes: nodes.iter().map(|it| it.node).zip(left.lane..).collect(),
+            reader_lanes: nodes.iter().map(|it| it.node).zip(first_reader..).collect(),
             clients: Tasks(clients),
-            remainder: left,
+            has_leases: workload.has_leases(),
             connector,
             prefixes,
-            objects,
+            etcd_workloads,
             probes,
             _side_tasks: side_tasks,
         }
@@ -214,71 +178,37 @@ impl LoadGenerator {
         *self.stop.borrow()
     }
 
-    /// Returns the number of lanes for the clients and for the watch clients.
-    pub fn lanes(workload: &Workload, nodes: &[NodeEndpoints]) -> (u64, u64) {
-        let watchers = if workload.is_watched() { Watchers::lanes(nodes) } else { 0 };
-        (workload.clients.into(), watchers)
-    }
-
     /// Stops the clients, and returns when their operations have ended. Most end within the timeout
     /// of a request. An append takes several requests, and more if other clients are faster. The
-    /// watch clients continue.
-    pub async fn stop(self) -> StoppedLoad {
+    /// watches on each node continue.
+    pub async fn stop(self) {
         self.stop.send_replace(true);
         self.clients.join().await;
-        self.remainder
     }
 }
 
-/// Starts the workload `kubernetes`, if it is wanted, on the nodes that serve etcd's API.
-fn start_kubernetes(
+/// Starts the workloads of etcd's API, if there are any, on the nodes that serve it.
+fn start_etcd_workloads(
     options: &LoadOptions<'_>,
     history_handle: &HistoryHandle,
     watches: &mut JoinSet<()>,
-) -> Option<Rc<Objects>> {
-    let LoadOptions { workload, seed, prefixes, nodes, connector, compaction, .. } = options;
-    if !workload.kinds.contains(&WorkloadKind::Kubernetes) {
+) -> Option<Rc<EtcdWorkloads>> {
+    let &LoadOptions { workload, seed, ref prefixes, ref connector, compaction, room, .. } =
+        options;
+    let leases = lease_id_range(history_handle.began_unix_millis());
+    let group_options = GroupOptions { workload, seed, prefixes, leases, compaction, room };
+    let groups = Rc::new(Groups::new(&group_options)?);
+    let timeout = workload.timeout() / 2;
+    let member = |node: &NodeEndpoints| {
+        let limits = Options::default().with_timeout(timeout).with_attempt_timeout(timeout);
+        Some(Member { node: node.node, client: connector.etcd_client([node], limits).ok()? })
+    };
+    let members = Vec::from_iter(options.nodes.iter().filter_map(member));
+    if members.is_empty() {
         return None;
     }
-    let timeout = workload.timeout() / 2;
-    let member = |it: &NodeEndpoints| {
-        let client = connector.etcd_client(
-            [it],
-            Options::default().with_timeout(timeout).with_attempt_timeout(timeout),
-        );
-        Some(Member::new(it.node, client.ok()?))
-    };
-    let members: Vec<_> = nodes.iter().filter_map(member).collect();
-    // The watches of the other workloads must not cover these keys.
-    let prefix = format!("{}-objects/", prefixes.keys.trim_end_matches('/'));
-    let recorder = connector.recorder.as_ref().filter(|_| !members.is_empty())?;
-    let generated = generator_options(options, format!("{prefix}{GENERATED}"), history_handle);
-    let generator = Rc::new(RefCell::new(kvraft_requests::Generator::new(generated)));
-    let generator = recorder.generator.get_or_init(|| generator).clone();
-    Some(Objects::start(prefix, members, *compaction, *seed, generator, watches))
-}
-
-fn generator_options(
-    options: &LoadOptions<'_>,
-    prefix: String,
-    history_handle: &HistoryHandle,
-) -> GeneratorOptions {
-    // The other workloads take their leases from the start of the range, the probes from its end.
-    let ids = lease_id_range(history_handle.began_unix_millis());
-    let middle = ids.start.midpoint(ids.end);
-    let workload = options.workload;
-    GeneratorOptions {
-        seed: options.seed,
-        prefix,
-        leases: if workload.has_leases() { middle..middle.midpoint(ids.end) } else { 0..0 },
-        queues: workload.kinds.contains(&WorkloadKind::LockService),
-        range_stream: true,
-        compaction_interval: (options.compaction == Compaction::Allowed)
-            .then_some(COMPACTION_INTERVAL),
-        padding: PADDING,
-        max_txn_ops: None,
-        large_bytes: MAX_LARGE_BYTES.min(options.room.unwrap_or(u64::MAX) / LARGE_VALUES_DIVISOR),
-    }
+    connector.recorder.as_ref()?.groups.get_or_init(|| groups.clone());
+    Some(Rc::new(EtcdWorkloads::start(&group_options, groups, members, history_handle, watches)))
 }
 
 /// Tasks that are aborted when this value is dropped.
@@ -300,10 +230,10 @@ impl Drop for Tasks {
 struct Worker {
     lane: u64,
     process: u64,
-    generator: Generator,
+    operations: RegisterOperations,
     random: Random,
     keys: Rc<RefCell<KeyPool>>,
-    objects: Option<Rc<Objects>>,
+    etcd_workloads: Option<Rc<EtcdWorkloads>>,
     nodes: Rc<RefCell<Vec<NodeEndpoints>>>,
     /// Average time from one operation to the next.
     interval: Duration,
@@ -325,10 +255,7 @@ impl Worker {
                 if self.unless_stopped(sleep_until(turn)).await.is_none() {
                     return;
                 }
-                let outcome = match self.run_kubernetes_request(node_clients.node).await {
-                    Some(outcome) => outcome,
-                    None => self.run_operation(&node_clients).await.outcome,
-                };
+                let outcome = self.take_turn(&node_clients).await;
                 let pace = self.random.duration(interval / 2..interval * 3 / 2);
                 turn = (turn + pace).max(Instant::now());
                 match outcome {
@@ -369,24 +296,22 @@ impl Worker {
         }
     }
 
-    /// Gives this turn to the workload `kubernetes`, or returns `None`.
-    async fn run_kubernetes_request(&mut self, node: NodeId) -> Option<Outcome> {
-        let objects = self.objects.as_ref().filter(|_| self.random.chance(KUBERNETES_SHARE))?;
-        Some(match objects.perform(node).await {
-            true => Outcome::Ok { found: Found::Nothing, rev: None },
-            false => Outcome::Failed,
-        })
-    }
-
-    /// Performs one operation, and records its start and its end.
-    async fn run_operation(&mut self, node_clients: &NodeClients) -> OperationEnd {
-        let planned = self.generator.next(&mut self.keys.borrow_mut());
+    /// Sends one request of etcd's API, or performs one operation on a register and records its
+    /// start and its end.
+    async fn take_turn(&mut self, node_clients: &NodeClients) -> Outcome {
+        if let Some((workloads, client)) =
+            self.etcd_workloads.as_ref().zip(node_clients.etcd.as_ref())
+            && let Some(outcome) = workloads.take_turn(client, &mut self.random).await
+        {
+            return outcome;
+        }
+        let planned = self.operations.next(&mut self.keys.borrow_mut());
         let invocation =
             Invocation { process: self.process, node: node_clients.node.0, operation: planned };
         self.history_handle.invoke(&invocation);
         let ended = node_clients.perform(&invocation.operation, self.workload.reads).await;
         self.history_handle.complete(&invocation, &ended);
-        self.generator.ended(&mut self.keys.borrow_mut(), &invocation.operation, &ended);
-        ended
+        self.keys.borrow_mut().ended(&invocation.operation, &ended);
+        ended.outcome
     }
 }

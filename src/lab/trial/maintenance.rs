@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 
 use super::credentials::ClientCredentials;
-use super::kubernetes::Compaction;
+use super::etcd_workloads::groups::Compaction;
 use kvraft_client::prefix_end;
 use kvraft_config::{ClusterConfig, ClusterDirectory};
 use kvraft_control::{ClusterStatus, ControlError};

@@ -2,7 +2,8 @@
 //!
 //! Other clients leave a node that is cut off, or spend the fault waiting for a write there. They
 //! hardly ever read where a stale answer is possible. A reader only reads, and never moves. It asks
-//! for the key of the latest acknowledged write, which a node that lags behind cannot know.
+//! for the key of the latest acknowledged write, which a node that lags behind cannot know. If a
+//! workload uses etcd's API, every other read does too.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -12,10 +13,10 @@ use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::connector::Connector;
-use super::generator::KeyPool;
 use super::history_handle::HistoryHandle;
 use super::history_writer::Invocation;
 use super::node_endpoints::NodeEndpoints;
+use super::registers::KeyPool;
 use super::workload::Workload;
 
 #[derive(Clone)]
@@ -37,6 +38,8 @@ impl Reader {
         let mut turns = interval(self.interval);
         turns.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut connection = None;
+        let has_both_apis = self.workload.kinds.iter().any(|kind| kind.needs_etcd_api());
+        let mut uses_etcd_api = false;
         loop {
             tokio::select! {
                 biased;
@@ -51,7 +54,12 @@ impl Reader {
             let Some(operation) = self.keys.borrow().read_of_latest_write() else { continue };
             let invocation = Invocation { process: *process, node: self.node.node.0, operation };
             self.history_handle.invoke(&invocation);
-            let ended = clients.perform(&invocation.operation, self.workload.reads).await;
+            uses_etcd_api = has_both_apis && !uses_etcd_api;
+            let (read, consistency) = (&invocation.operation, self.workload.reads);
+            let ended = match uses_etcd_api {
+                true => clients.perform_with_etcd_api(read, consistency).await,
+                false => clients.perform(read, consistency).await,
+            };
             self.history_handle.complete(&invocation, &ended);
             if !ended.outcome.is_ok() {
                 // The client's own back-off would miss the first moments of a restarted node.

@@ -146,7 +146,7 @@ async fn hashes(
 
 /// Returns the store's last revision, as confirmed by the leader. The user must be allowed to
 /// read `key`.
-pub(crate) async fn last_revision(client: &Client, key: Bytes) -> Result<Revision, String> {
+async fn last_revision(client: &Client, key: Bytes) -> Result<Revision, String> {
     let request = pb::RangeRequest { key, count_only: true, ..Default::default() };
     let answer = client.range(request).await.map_err(|error| error.to_string())?;
     let revision = answer.header.map(|header| header.revision);

@@ -61,8 +61,9 @@ function story(it) {
 
 function head() {
   const when = new Date(data.began_unix_millis).toISOString().replace("T", " ").slice(0, 19);
-  const about = `${many(data.operations.count, "operation")} on ` +
-    `${many(data.keys_judged, "key")}, ${many(injected, "fault")} in ${time(statistics.seconds)}.`;
+  const about = `${many(data.calls, "operation")} on ` +
+    `${many(data.operations.keys.length, "key")}, ` +
+    `${many(injected, "fault")} in ${time(statistics.seconds)}.`;
   return [
     element("div", { class: "top" }, element("h1", null, data.command),
       element("span", null, `cluster ${data.cluster.name} · seed ${data.seed} · ${when} UTC`)),
@@ -96,7 +97,7 @@ function guarantees() {
     item(it.accepted ? looks.unknown : looks.violated, it.note, it.summary));
   return card(element("h2", null, "Guarantees"),
     element("ul", { class: "checks" }, ...checks, ...bugs),
-    element("p", { class: "note" }, "Each lease and each watched range counts as a key."));
+    element("p", { class: "note" }, "Each lease and each range counts as a key."));
 }
 
 function tiles() {
@@ -136,7 +137,7 @@ function figures() {
   const facts = [
     ["seed", String(data.seed)],
     ["clients", `${workload.clients}, at most ${number(workload.rate)} operations/s`],
-    ["workloads", `${data.workload_names.join(", ")}; ${workload.keys} keys each, ` +
+    ["workloads", `${workload.kinds.join(", ")}; ${workload.keys} keys each, ` +
       `${workload.operations_per_key} operations per key; ${workload.reads} reads`],
     ["timeouts", `${number(workload.timeout_millis / 4)} to ` +
       `${number(workload.timeout_millis)} ms`],
@@ -199,7 +200,6 @@ let mark = null; // position of the mouse or of a selection, in seconds
 let drag = null;
 let chosen = -1; // index of the fault selected with the keyboard
 
-const READS = ["read", "watch"];
 const LANE = data.lanes.length > 40 ? 7 : 12;
 const spans = data.violations.filter((it) => it.span);
 const sections = [
@@ -469,7 +469,7 @@ function drawLanes({ top }) {
       if (ended < from || begun > to) continue;
       const left = x(begun);
       const name = outcome === OK
-        ? (READS.includes(data.operations.functions[f]) ? "read" : "write")
+        ? (data.operations.functions[f] === "read" ? "read" : "write")
         : outcome === FAIL ? "fail" : outcome === MISMATCH ? "mismatch" : "unknown";
       paint.fillStyle = colors[name];
       paint.fillRect(left, y, Math.max(x(ended) - left, .8), LANE - 3);
@@ -614,8 +614,9 @@ function timeline() {
     element("div", { class: "bar" }, element("h2", null, "Timeline"), legend(),
       element("button", { onclick: () => setView(0, total) }, "reset zoom")),
     plot, announcement,
-    element("p", { class: "note" }, `${number(rows.length)} of ${number(count)} operations are ` +
-      `drawn.${thinned}${data.violations.length ? " Those of a violation are red." : ""} ` +
+    element("p", { class: "note" }, `${number(rows.length)} of ${number(count)} operations on ` +
+      `registers are drawn.${thinned}` +
+      `${data.violations.length ? " Those of a violation are red." : ""} ` +
       "Failed operations and unknown outcomes are normal during faults."),
     keys);
 }

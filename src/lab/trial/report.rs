@@ -49,14 +49,13 @@ struct ReportData<'a> {
     cluster: &'a ClusterDescription,
     versions: &'a BTreeMap<NodeId, String>,
     workload: &'a Workload,
-    /// Includes `kubernetes`, which the JSON of `workload` omits.
-    workload_names: Vec<&'static str>,
+    /// Number of operations and of other requests.
+    calls: usize,
     allowed_faults: &'a [String],
     summary: &'a Summary,
     expectations: &'a [Finding],
     /// True if the reason describes the first of the violations.
     explains_first: bool,
-    keys_judged: usize,
     statistics: &'a Statistics,
     curves: &'a Curves,
     /// End of the timeline in seconds.
@@ -151,13 +150,11 @@ fn data<'a>(judgement: &'a Judgement, command: &'a str, path: &str) -> ReportDat
         cluster: &record.cluster,
         versions: &record.versions,
         workload: &record.workload,
-        workload_names: record.workload.kinds.iter().map(|kind| kind.name()).collect(),
+        calls: history.calls().count(),
         allowed_faults: &record.allowed_faults,
         explains_first: summary.subject.is_some(),
         summary,
         expectations: &judgement.findings,
-        keys_judged: BTreeSet::from_iter(result.subjects.iter().flat_map(|subject| &subject.keys))
-            .len(),
         statistics,
         curves: &statistics.curves,
         end: seconds(end(history).max(record.worked.as_nanos() as u64)),
@@ -209,14 +206,12 @@ fn lanes_of_processes(violation: &Violation, history: &History, lanes: &[String]
     BTreeSet::from_iter(processes).into_iter().filter_map(describe).collect()
 }
 
-/// Returns the names of the lanes: the clients, the watch clients, and then the nodes' readers.
+/// Returns the names of the lanes: the clients, and then the nodes' readers.
 fn lanes(record: &TrialRecording) -> Vec<String> {
     let clients = u64::from(record.workload.clients);
-    let readers = clients + record.watcher_lanes;
     let lane = |lane| match lane {
         client if client < clients => format!("client {client}"),
-        watcher if watcher < readers => format!("watcher {}", watcher - clients + 1),
-        reader => format!("reader {}", reader - readers + 1),
+        reader => format!("reader {}", reader - clients + 1),
     };
     (0..record.lanes).map(lane).collect()
 }
@@ -265,9 +260,6 @@ fn drawn(record: &TrialRecording, part: &BTreeSet<usize>) -> DrawnOperations {
 }
 
 fn is_slow(operation: &Operation) -> bool {
-    if matches!(operation.call, Call::Watch { .. }) {
-        return false;
-    }
     let ended = operation.ended.and_then(|ended| ended.time);
     let took = ended.zip(operation.called.time).map(|(end, called)| end.saturating_sub(called));
     took.is_none_or(|took| took > SLOW_NANOS)
@@ -305,19 +297,6 @@ fn value(operation: &Operation) -> String {
     let some = |value: &Option<Bytes>| value.as_ref().map_or("nothing".to_owned(), text);
     match (&operation.call, &operation.outcome) {
         (_, Outcome::Ok { found: Found::Value(found), .. }) => format!("found {}", some(found)),
-        (Call::Watch { from }, Outcome::Ok { found: Found::Changes { changes, upto }, .. }) => {
-            format!("{} events from revision {from} to {upto}", changes.len())
-        }
-        (Call::Watch { from }, _) => format!("from revision {from}"),
-        (Call::Txn(steps), _) => {
-            let steps: Vec<&str> = steps.iter().map(|step| step.deed.name()).collect();
-            steps.join(", ")
-        }
-        (Call::Grant(ttl), _) => format!("granted for {} s", ttl.as_secs()),
-        (Call::KeepAlive, _) => "kept alive".to_owned(),
-        (Call::Revoke, _) => "revoked".to_owned(),
-        (Call::Acquire(holder), _) => format!("acquired by {}", text(holder)),
-        (Call::Release(holder), _) => format!("released by {}", text(holder)),
         (Call::Write(value) | Call::Append(value), _) => text(value),
         (Call::Cas { old, new }, _) => format!("{} → {}", some(old), some(new)),
         _ => String::new(),

@@ -10,17 +10,17 @@ use tokio::task::JoinSet;
 
 use super::check::TrialCheck;
 use super::connector::Connector;
+use super::etcd_workloads::groups::Compaction;
 use super::experiment::cluster::RunningCluster;
 use super::experiment::{ExperimentError, FaultLog, Load, STAGE_LIMIT};
 use super::exposure::{self, Coverage, Exposure};
 use super::final_checks::{self, CheckedNodes, EQUAL_REPLICAS, FinalChecks};
 use super::foreign_etcd::ForeignEtcd;
-use super::generator::KeyPrefixes;
 use super::history_handle::HistoryHandle;
-use super::kubernetes::Compaction;
 use super::leader_monitor::LeaderMonitor;
 use super::load_generator::{LoadGenerator, LoadOptions};
 use super::node_endpoints::NodeEndpoints;
+use super::prefixes::KeyPrefixes;
 use super::quota::QuotaGuard;
 use super::rare_states::{SnapshotSource, rare_states};
 use super::recorder::Recorder;
@@ -79,9 +79,8 @@ impl TrialOptions {
     }
 
     fn start_history(&mut self, nodes: &[NodeEndpoints]) -> HistoryHandle {
-        let (clients, watchers) = LoadGenerator::lanes(&self.workload, nodes);
         let readers = nodes.len() as u64 + self.joins;
-        HistoryHandle::start(clients + watchers + readers, self.history.take())
+        HistoryHandle::start(u64::from(self.workload.clients) + readers, self.history.take())
     }
 
     fn start_quota_guard(&mut self, load: &LoadGenerator) -> JoinSet<TrialCheck> {
@@ -307,7 +306,6 @@ impl Trial {
             first_broken_check: monitor.first_violation(),
             seed: options.seed,
             rare_states: rare_states(&options.workload, &probes, installed, snapshots, &counters),
-            watcher_lanes: LoadGenerator::lanes(&options.workload, &nodes).1,
             workload: options.workload,
             allowed_faults: faults.allowed,
             cluster: description,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::check::{TrialCheck, Unmet};
 use super::injected_fault::InjectedFault;
-use kvraft_checker::history::{Call, History, Operation, Outcome};
+use kvraft_checker::history::{History, Outcome};
 use kvraft_control::{ClusterStatus, NodeStatus, State, SupervisorClient, named_clients};
 use kvraft_scenario::expectation::OperationKind;
 use kvraft_scenario::{Answered, Scenario};
@@ -34,9 +34,7 @@ pub(crate) fn leader_of(status: &ClusterStatus) -> Option<&NodeStatus> {
 /// of the trial.
 pub(crate) fn answered(history: &History, began: u64) -> Vec<Answered> {
     let since = |nanos: u64| nanos.checked_sub(began).map(Duration::from_nanos);
-    let is_watch = |it: &&Operation| matches!(it.call, Call::Watch { .. });
-    let invocation = history.operations.iter().filter(|it| !is_watch(it));
-    let answered = invocation.filter_map(|operation| {
+    let answered = history.operations.iter().filter_map(|operation| {
         let is_ok = matches!(operation.outcome, Outcome::Ok { .. } | Outcome::Mismatch);
         let called = operation.called.time?;
         let answered = operation.ended?.time?;

@@ -15,8 +15,8 @@ use super::disruptions::DisruptionTotals;
 use super::exposure::merged;
 use super::injected_fault::{InjectedFault, POWER_CUT};
 use super::verdict::TrialRecording;
-use super::watchers::WatchObservations;
-use kvraft_checker::history::{Call, Count, History, Operation, Outcome};
+use super::watch_observations::WatchObservations;
+use kvraft_checker::history::{Call, CallSummary, Count, Ending, History, Operation};
 
 /// Maximum number of points on a curve.
 const MAX_BUCKETS: u64 = 300;
@@ -35,7 +35,7 @@ pub struct Statistics {
     pub latency_seconds: Latency,
     /// Longest time without an acknowledged write.
     pub longest_gap: Gap,
-    /// Observations of the watch clients, if there were any.
+    /// Observations of the watches, if there were any.
     pub watches: Option<WatchObservations>,
     pub faults: Vec<FaultKindStatistics>,
     pub leaders: Leaders,
@@ -121,27 +121,23 @@ fn seconds(nanos: u64) -> f64 {
     nanos as f64 / 1e9
 }
 
-fn span(operation: &Operation) -> Option<(u64, u64)> {
-    let called = operation.called.time?;
-    Some((called, operation.ended?.time?))
+/// Returns the calls with their starts and ends. Watches are left out, because no client waits for
+/// their end.
+fn timed(history: &History) -> impl Iterator<Item = (CallSummary, u64, u64)> {
+    let calls = history.calls().filter(|call| call.f != "watch");
+    calls.filter_map(|call| call.span.map(|(called, ended)| (call, called, ended)))
 }
 
-/// Returns the start and the end of a successful operation, and whether it was a write. Watches are
-/// left out, because no client waits for their end.
-fn done(operation: &Operation) -> Option<(u64, u64, bool)> {
-    let (called, ended) = span(operation)?;
-    let is_done = operation.outcome.is_ok() && !is_watch(operation);
-    is_done.then_some((called, ended, !operation.call.only_looks()))
-}
-
-fn is_watch(operation: &Operation) -> bool {
-    matches!(operation.call, Call::Watch { .. })
+fn succeeded(history: &History) -> impl Iterator<Item = (CallSummary, u64, u64)> {
+    timed(history).filter(|(call, ..)| call.ending == Ending::Ok)
 }
 
 impl Acknowledgements {
     fn of(history: &History, worked: u64) -> Acknowledgements {
-        let writes = history.operations.iter().filter_map(done).filter(|(.., is_write)| *is_write);
-        let mut times: Vec<u64> = writes.map(|(_, ended, _)| ended).collect();
+        // The last writes of the final checks follow a pause of the clients, which is no gap.
+        let writes =
+            succeeded(history).filter(|(call, called, _)| call.is_write && *called <= worked);
+        let mut times: Vec<u64> = writes.map(|(.., ended)| ended).collect();
         times.sort_unstable();
         let end = times.last().map_or(worked, |last| worked.max(*last));
         let edges = std::iter::once(0).chain(times.iter().copied()).chain([end]).collect();
@@ -192,13 +188,11 @@ impl Statistics {
             operation.called.time.is_some_and(|at| at > worked) && operation.call == Call::Read
         };
         let operations = &history.operations;
-        let in_time =
-            |(called, ended, _): (u64, u64, bool)| (called <= worked).then_some(ended - called);
-        let mut latencies: Vec<u64> =
-            operations.iter().filter_map(done).filter_map(in_time).collect();
+        let in_time = succeeded(history).filter(|(_, called, _)| *called <= worked);
+        let mut latencies = Vec::from_iter(in_time.map(|(_, called, ended)| ended - called));
         latencies.sort_unstable();
         let at = |share| quantile(&latencies, share).map_or(0.0, seconds);
-        let periods = record.watches.as_ref().map_or(&[][..], |seen| &seen.stands);
+        let periods = record.watches.as_ref().map_or(&[][..], |seen| &seen.periods);
         Statistics {
             seconds: record.worked.as_secs_f64(),
             operations: history.counts(),
@@ -284,21 +278,20 @@ fn curves(history: &History, worked: u64) -> Curves {
     (curves.failed, curves.unknown) = (empty(), empty());
     let mut latencies = vec![Vec::new(); count];
     let one = 1.0 / seconds(bucket);
-    for operation in &history.operations {
-        let Some((called, ended)) = span(operation) else { continue };
+    for (call, called, ended) in timed(history) {
         let index = (ended / bucket) as usize;
-        if called > worked || index >= count || is_watch(operation) {
+        if called > worked || index >= count {
             continue;
         }
-        match (&operation.outcome, &operation.call) {
-            (Outcome::Ok { .. }, call) if call.only_looks() => curves.reads[index] += one,
-            (Outcome::Ok { .. }, _) => curves.writes[index] += one,
+        match call.ending {
+            Ending::Ok if call.is_write => curves.writes[index] += one,
+            Ending::Ok => curves.reads[index] += one,
             // A mismatch is a correct response.
-            (Outcome::Mismatch, _) => continue,
-            (Outcome::Failed, _) => curves.failed[index] += one,
-            (Outcome::Unknown, _) => curves.unknown[index] += one,
+            Ending::Mismatch => continue,
+            Ending::Failed => curves.failed[index] += one,
+            Ending::Unknown => curves.unknown[index] += one,
         }
-        if matches!(operation.outcome, Outcome::Ok { .. }) {
+        if call.ending == Ending::Ok {
             latencies[index].push(ended - called);
         }
     }

@@ -62,7 +62,6 @@ pub(crate) fn record(events: &[Event]) -> TrialRecording {
         began_unix_millis: 0,
         worked: Duration::from_secs(10),
         lanes: 15,
-        watcher_lanes: 0,
         watches: None,
         recording: RecordedHistory {
             history: reader.finish(),
@@ -215,6 +214,6 @@ fn an_empty_history_has_statistics_and_a_report() {
     let record = record(&[]);
     let (verdict, page) = page(&record);
     assert_eq!(verdict, TrialVerdict::Unknown, "nothing was proved");
-    assert!(page.contains("\"keys_judged\":0"));
+    assert!(page.contains("\"calls\":0"));
     assert_eq!(Statistics::of(&record).longest_gap.seconds, 10.0);
 }

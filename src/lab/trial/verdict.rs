@@ -12,7 +12,7 @@ use super::history_writer::RecordedHistory;
 use super::injected_fault::InjectedFault;
 use super::leader_monitor::Leadership;
 use super::rare_states::RareState;
-use super::watchers::WatchObservations;
+use super::watch_observations::WatchObservations;
 use super::workload::Workload;
 use kvraft_checker::evidence::has_acknowledged_write;
 use kvraft_checker::history::History;
@@ -80,9 +80,7 @@ pub struct TrialRecording {
     /// Time from the start until the clients were stopped. Only the final reads come after that.
     pub worked: Duration,
     pub lanes: u64,
-    /// Number of lanes of the watch clients. These lanes follow those of the clients.
-    pub watcher_lanes: u64,
-    /// Observations of the watch clients.
+    /// Observations of the watches, if a workload has any.
     pub watches: Option<WatchObservations>,
     pub recording: RecordedHistory,
     pub injected_faults: Vec<InjectedFault>,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 
 use kvraft_protocol::Consistency;
 pub use kvraft_scenario::WorkloadKind;
@@ -31,15 +31,12 @@ impl From<WorkloadReads> for Consistency {
 pub struct Workload {
     /// Number of clients that work at the same time.
     pub clients: u32,
-    /// Kinds of operations, all with the same probability. Watches run in addition.
-    #[serde(serialize_with = "serialize_kinds")]
     pub kinds: Vec<WorkloadKind>,
     /// Maximum number of operations per second that all clients together start.
     pub rate: u32,
-    /// Number of keys of each kind that are in use at the same time.
+    /// Number of keys, or of groups of keys, of each kind that are in use at the same time.
     pub keys: u32,
-    /// Number of operations after which another key replaces a key. Keys that change together are
-    /// replaced together, and earlier.
+    /// Number of operations after which another key replaces a register.
     pub operations_per_key: u32,
     /// Maximum time for an operation with all its retries. After that, the outcome of a write is
     /// unknown. The timeout of each client lies between a quarter of this value and the whole.
@@ -49,19 +46,10 @@ pub struct Workload {
     pub read_percent: u64,
 }
 
-/// Returns the kinds that can run alone. `kubernetes` only takes turns from the others.
-fn independent(kinds: &[WorkloadKind]) -> impl Iterator<Item = WorkloadKind> {
-    kinds.iter().copied().filter(|kind| *kind != WorkloadKind::Kubernetes)
-}
-
-/// The JSON lists only the kinds that have turns of their own.
-fn serialize_kinds<S: Serializer>(kinds: &[WorkloadKind], to: S) -> Result<S::Ok, S::Error> {
-    to.collect_seq(independent(kinds))
-}
-
-/// Adds `register` if there is no other kind from which `kubernetes` could take turns.
+/// Adds `register` if no kind has registers. Aimed faults, readers and the expectations of a
+/// scenario all follow the operations on registers.
 pub fn with_default(mut kinds: Vec<WorkloadKind>) -> Vec<WorkloadKind> {
-    if independent(&kinds).next().is_none() {
+    if kinds.iter().all(|kind| kind.needs_etcd_api()) {
         kinds.insert(0, WorkloadKind::Register);
     }
     kinds
@@ -83,10 +71,6 @@ impl Default for Workload {
 }
 
 impl Workload {
-    pub fn is_watched(&self) -> bool {
-        self.kinds.contains(&WorkloadKind::Watch)
-    }
-
     pub fn has_leases(&self) -> bool {
         self.kinds.iter().any(|kind| kind.needs_leases())
     }
@@ -110,30 +94,17 @@ impl Workload {
                 return Err(InvalidWorkload::OutOfRange { name, least, most, count });
             }
         }
-        if independent(&self.kinds).next().is_none() {
-            return Err(InvalidWorkload::NoKind);
-        }
-        let is_watchable =
-            |kind: &WorkloadKind| kind.is_generated() && *kind != WorkloadKind::LockService;
-        if self.is_watched() && !self.kinds.iter().any(is_watchable) {
-            let has_lock_service = self.kinds.contains(&WorkloadKind::LockService);
-            return Err(InvalidWorkload::NothingToWatch { has_lock_service });
+        if self.kinds.iter().all(|kind| kind.needs_etcd_api()) {
+            return Err(InvalidWorkload::NoRegisters);
         }
         Ok(())
     }
 }
 
-const INTERNAL_KEYS: &str = "; the keys of lock-service are internal to the service";
-
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidWorkload {
     #[error("{name} must be between {least} and {most}, not {count}")]
     OutOfRange { name: &'static str, least: u64, most: u64, count: u64 },
-    #[error("a workload needs at least one kind of operation")]
-    NoKind,
-    #[error(
-        "watches need something to watch: add another workload{}",
-        if *has_lock_service { INTERNAL_KEYS } else { "" }
-    )]
-    NothingToWatch { has_lock_service: bool },
+    #[error("a workload needs register, cas or multi-key")]
+    NoRegisters,
 }

@@ -71,7 +71,7 @@ impl Verdict<'_> {
                 .add(Importance::Context, output::paragraph(format!("simulate them: {simulated}")));
         }
         let report = output::paragraph(format!("report: {}", self.output_files.report.display()));
-        let end = format!("{report}\n{}", output::paragraph(self.verdict_line(&check)));
+        let end = format!("{report}\n{}", output::paragraph(self.verdict_line()));
         if !has_room && let Some(size) = terminal {
             screen.fit(size, &end);
         }
@@ -217,15 +217,15 @@ impl Verdict<'_> {
         format!("\nhistory: {history} ({lines} lines, XXH3 {})", recording.hash)
     }
 
-    fn verdict_line(&self, check: &render::CheckJson<'_>) -> String {
+    fn verdict_line(&self) -> String {
         let verdict = self.verdict.name();
         if let Some(reason) = &self.summary.reason {
             return format!("{verdict}: {reason}");
         }
         format!(
             "{verdict}: {} on {}, {} in {}{}, seed {}{}",
-            counted(self.record.history().operations.len() as u64, "operation"),
-            counted(check.keys as u64, "key"),
+            counted(self.record.history().calls().count() as u64, "operation"),
+            counted(self.record.history().keys.len() as u64, "key"),
             counted(self.statistics.injected() as u64, "fault"),
             time(self.statistics.seconds),
             if self.interrupted { ", interrupted" } else { "" },

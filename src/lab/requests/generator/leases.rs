@@ -68,11 +68,11 @@ impl Leases {
         self.unqueued.take()
     }
 
-    fn any(&self, random: &mut Random) -> Option<i64> {
+    pub fn any(&self, random: &mut Random) -> Option<i64> {
         (!self.recent.is_empty()).then(|| pick(random, &self.recent))
     }
 
-    fn grant(&mut self, random: &mut Random) -> Option<Call> {
+    pub fn grant(&mut self, random: &mut Random) -> Option<Call> {
         self.last_requested = Some(self.last_requested + 1).filter(|it| self.all.contains(it))?;
         let id = self.last_requested.cast_signed();
         let request = pb::LeaseGrantRequest { id, ttl: pick(random, &[1, 2, 3]) };

@@ -21,6 +21,7 @@ mod reads;
 mod tests;
 mod transactions;
 mod watches;
+pub mod weights;
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -29,6 +30,7 @@ use self::keys::{KEYS, KeySpace};
 use self::leases::Leases;
 use self::queues::Queues;
 pub use self::watches::StreamPlan;
+use self::weights::{RequestKind, Weights};
 use crate::call::{Call, CallKind};
 use kvraft_checker::history::message::{Header, Refusal, Response};
 use kvraft_schema::pb::etcdserverpb as pb;
@@ -55,6 +57,7 @@ pub struct GeneratorOptions {
     pub seed: u64,
     /// Beginning of all keys. Nobody else may write such a key.
     pub prefix: String,
+    pub weights: Weights,
     /// IDs that no other client uses. Empty for no leases.
     pub leases: Range<u64>,
     /// True for locks and elections, which need leases.
@@ -142,22 +145,32 @@ impl Generator {
         let Generator { options, random, keys, leases, queues, .. } = self;
         let lease = leases.for_put(random);
         let key = random.below(KEYS as u64) as usize;
-        Some(match random.below(100) {
-            0..16 => reads::call(reads::draw(random, keys), false),
-            16..20 => reads::call(reads::in_key_order(random, keys), options.range_stream),
-            20..33 => put_call(keys.put(random, key, lease)),
-            33 => put_call(keys.put_on_absent_key(random)),
-            34..38 => {
+        Some(match weights::draw(options.weights, random) {
+            RequestKind::Read => reads::call(reads::draw(random, keys), false),
+            RequestKind::List => {
+                reads::call(reads::in_key_order(random, keys), options.range_stream)
+            }
+            RequestKind::Put => put_call(keys.put(random, key, lease)),
+            RequestKind::PutOnAbsentKey => put_call(keys.put_on_absent_key(random)),
+            RequestKind::Delete => {
                 let end = KEYS.min(key + 1 + random.below(4) as usize);
                 delete_call(keys.delete(random, key..end))
             }
-            38..48 => txn_call(transactions::guarded(random, keys, key, lease)),
-            48..51 => txn_call(transactions::partial_put(random, keys, key, lease)?),
-            51..68 => txn_call(transactions::any(random, keys, lease)),
-            68..86 => leases.call(random)?,
-            86..96 if options.queues => queues.call(random, keys, leases)?,
-            86..96 => return None,
-            _ => self.next_large()?,
+            RequestKind::GuardedWrite => txn_call(transactions::guarded(random, keys, key, lease)),
+            RequestKind::PartialPut => {
+                txn_call(transactions::partial_put(random, keys, key, lease)?)
+            }
+            RequestKind::Transaction => txn_call(transactions::any(random, keys, lease)),
+            RequestKind::Lease => leases.call(random)?,
+            RequestKind::Grant => leases.grant(random)?,
+            RequestKind::Lock => {
+                let holder = leases.any(random)?;
+                txn_call(transactions::lock(random, keys, holder))
+            }
+            RequestKind::LockService | RequestKind::Election if !options.queues => return None,
+            RequestKind::LockService => queues.lock_call(random, keys, leases)?,
+            RequestKind::Election => queues.election_call(random, keys, leases)?,
+            RequestKind::Large => self.next_large()?,
         })
     }
 

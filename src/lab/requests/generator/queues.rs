@@ -31,39 +31,46 @@ impl Queues {
         }
     }
 
-    pub fn call(
+    /// Unlocks the lock, or waits for it. A holder keeps it for a while, so that others wait.
+    pub fn lock_call(
         &mut self,
+        random: &mut Random,
+        keys: &KeySpace,
+        leases: &mut Leases,
+    ) -> Option<Call> {
+        if let Some(key) = self.holder.take_if(|_| random.chance(0.3)) {
+            let request = v3lockpb::UnlockRequest { key: key.into() };
+            return Some(Call::new("/v3lockpb.Lock/Unlock", CallKind::Unary, request));
+        }
+        let name = format!("{}lock-{}", keys.prefix, keys.generation).into();
+        let request = v3lockpb::LockRequest { name, lease: leases.take_for_queue()? };
+        Some(Call::new("/v3lockpb.Lock/Lock", CallKind::Stream, request))
+    }
+
+    pub fn election_call(
+        &self,
         random: &mut Random,
         keys: &mut KeySpace,
         leases: &mut Leases,
     ) -> Option<Call> {
-        let [lock, name] = ["lock", "election"]
-            .map(|it| format!("{}{it}-{}", keys.prefix, keys.generation).into());
+        let name = format!("{}election-{}", keys.prefix, keys.generation).into();
         let value = keys.value_of_length(0);
-        Some(match random.below(16) {
-            0 => {
-                let request = v3lockpb::LockRequest { name: lock, lease: leases.take_for_queue()? };
-                Call::new("/v3lockpb.Lock/Lock", CallKind::Stream, request)
-            }
-            1..3 => {
-                let request = v3lockpb::UnlockRequest { key: self.holder.take()?.into() };
-                Call::new("/v3lockpb.Lock/Unlock", CallKind::Unary, request)
-            }
-            3..7 => {
+        Some(match random.below(13) {
+            0..4 => {
                 let request =
                     election::CampaignRequest { name, lease: leases.take_for_queue()?, value };
                 Call::new("/v3electionpb.Election/Campaign", CallKind::Stream, request)
             }
-            7..10 => {
+            4..7 => {
                 let request =
                     election::ProclaimRequest { leader: Some(self.leader.clone()?), value };
                 Call::new("/v3electionpb.Election/Proclaim", CallKind::Unary, request)
             }
-            10..13 => {
+            7..10 => {
                 let request = election::ResignRequest { leader: Some(self.leader.clone()?) };
                 Call::new("/v3electionpb.Election/Resign", CallKind::Unary, request)
             }
-            13 => {
+            10 => {
                 let request = election::LeaderRequest { name };
                 Call::new("/v3electionpb.Election/Observe", CallKind::Stream, request)
             }

@@ -6,7 +6,7 @@ use prost_reflect::{
     DescriptorPool, DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, ReflectMessage, Value,
 };
 
-use super::{Generator, GeneratorOptions, StreamPlan};
+use super::{Generator, GeneratorOptions, StreamPlan, weights};
 use crate::messages::requests;
 use crate::{Call, CallKind, WATCH};
 use kvraft_checker::history::message::{
@@ -34,6 +34,7 @@ fn options() -> GeneratorOptions {
     GeneratorOptions {
         seed: 1,
         prefix: "own/".to_owned(),
+        weights: weights::ALL,
         leases: 100..10_000,
         queues: true,
         range_stream: true,
@@ -190,4 +191,21 @@ fn requests_stay_inside_their_keys_their_leases_and_their_room() {
 fn the_seed_decides_the_requests() {
     assert!(calls(options()) == calls(options()));
     assert!(calls(options()) != calls(GeneratorOptions { seed: 2, ..options() }));
+}
+
+#[test]
+fn each_workload_sends_the_requests_of_its_name() {
+    let methods = |weights| {
+        let plain = GeneratorOptions { compaction_interval: None, max_txn_ops: None, ..options() };
+        let calls = calls(GeneratorOptions { weights, range_stream: false, ..plain });
+        let names = calls.iter().map(|call| call.method.rsplit('/').next().unwrap());
+        let others = ["Range", "DeleteRange", "Watch"];
+        let own = names.filter(|name| !others.contains(name));
+        let own = own.map(|name| if name.starts_with("Lease") { "Lease" } else { name });
+        Vec::from_iter(BTreeSet::from_iter(own))
+    };
+    assert_eq!(methods(weights::TRANSACTIONS), ["Txn"]);
+    assert_eq!(methods(weights::LEASES), ["Lease", "Put", "Txn"]);
+    assert_eq!(methods(weights::LOCKS), ["Lease", "Txn"]);
+    assert_eq!(methods(weights::LOCK_SERVICE), ["Lease", "Lock", "Unlock"]);
 }

@@ -37,6 +37,20 @@ pub fn guarded(
     txn
 }
 
+/// Returns a transaction that acquires the lock with a lease, or releases it for its last known
+/// holder. The lock is the first key.
+pub fn lock(random: &mut Random, keys: &mut KeySpace, lease: i64) -> pb::TxnRequest {
+    let mut txn = pb::TxnRequest::default();
+    if keys.known(0).is_some() && random.chance(0.4) {
+        add_guarded(&mut txn, keys, 0, Request::RequestDeleteRange(keys.delete(random, 0..1)));
+    } else {
+        let put = Request::RequestPut(keys.put(random, 0, lease));
+        add_guarded(&mut txn, keys, 0, put);
+        txn.compare[0].target_union = Some(TargetUnion::ModRevision(0));
+    }
+    txn
+}
+
 /// Returns a guarded put that keeps a part of its key, unless the key was absent.
 pub fn partial_put(
     random: &mut Random,

@@ -24,7 +24,7 @@ use crate::schedule::{ClientApi, Schedule};
 use crate::server_settings::ServerSettings;
 use kvraft_kv::{SessionId, SessionStamp};
 use kvraft_limits::Limits;
-use kvraft_requests::{Generator, GeneratorOptions};
+use kvraft_requests::{Generator, GeneratorOptions, weights};
 use kvraft_types::{LogIndex, RequestId};
 
 /// Average number of requests between two compactions.
@@ -54,6 +54,7 @@ impl EtcdApi {
         let generator = Generator::new(GeneratorOptions {
             seed: schedule.seed,
             prefix: "e/".to_owned(),
+            weights: weights::ALL,
             leases: if has_leases { 1..u32::MAX.into() } else { 0..0 },
             queues: false,
             range_stream: false,

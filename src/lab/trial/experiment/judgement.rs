@@ -128,8 +128,7 @@ fn judge(
     };
     let limits = Limits { steps: DEFAULT_MAX_STEPS, go_on: &mut go_on };
     let verdicts = check_history(record.history(), limits);
-    let limits = Limits { steps: DEFAULT_MAX_STEPS, go_on: &mut go_on };
-    let (verdict, known_bugs) = known_bugs::judge(&record, &verdicts, accepted, limits);
+    let (verdict, known_bugs) = known_bugs::judge(&record, &verdicts, accepted);
     let Verdicts { subjects, details } = verdicts;
     Judgement::new(record, TrialResult { subjects, verdict }, known_bugs, details, began.elapsed())
 }

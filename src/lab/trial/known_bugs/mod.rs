@@ -14,7 +14,7 @@
 //!   followed by its events, or by the end of the watch within two seconds. Events are repeated
 //!   only after a disturbance. No later read shows a skipped revision.
 //! - The replicas were equal before the transaction that makes them differ.
-//! - The keys of a lease are valid once that lease may end early (`leases`).
+//! - A lease ended early around a fault that deposed a leader (`leases`).
 //!
 //! A match changes the verdict only if it is accepted, and is reported either way.
 
@@ -28,7 +28,7 @@ use serde::Serialize;
 
 use super::check::TrialCheck;
 use super::verdict::{TrialRecording, TrialVerdict};
-use kvraft_checker::judge::{Limits, Subject};
+use kvraft_checker::judge::Subject;
 use kvraft_checker::store::{Form, Verdicts};
 use kvraft_etcd_client::known_bugs::{
     COMPACTED_DELETE, EARLY_PROGRESS, EXPIRED_LOCK, FAILED_TRANSACTION, FUTURE_WATCH, KnownBug,
@@ -130,16 +130,19 @@ pub fn judge(
     record: &TrialRecording,
     verdicts: &Verdicts,
     accepted: &AcceptedBugs,
-    limits: Limits<'_>,
 ) -> (TrialVerdict, BugMatches) {
     let versions = record.cluster.etcd_versions();
     let is_present = |bug: &KnownBug| versions.iter().any(|version| bug.affects(*version));
 
+    let bug_of = |form| match form {
+        Form::EarlyEnd { from, until } => {
+            leases::causes(record, from..=until).find(|bug| is_present(bug))
+        }
+        form => bug_with(form).filter(|bug| is_present(bug)),
+    };
     let details = verdicts.details.iter();
-    let mut bugs =
-        BTreeMap::from_iter(details.filter_map(|(at, it)| Some((*at, bug_with(it.form?)?))));
-    bugs.retain(|_, bug| is_present(bug));
-    bugs.extend(leases::explain(record, verdicts, is_present, limits));
+    let bugs =
+        BTreeMap::from_iter(details.filter_map(|(at, found)| Some((*at, bug_of(found.form?)?))));
 
     let mut matches = BugMatches::default();
     let has_diverged = bugs.values().any(|bug| **bug == FAILED_TRANSACTION);

@@ -6,17 +6,29 @@ use crate::final_checks::EQUAL_REPLICAS;
 use crate::{InjectedFault, Leadership};
 use kvraft_chaos::FaultKind;
 use kvraft_checker::history::Reader;
+use kvraft_checker::judge::Limits;
 
 const SECOND: u64 = 1_000_000_000;
 
+/// A write that gives a history something to judge.
+const WRITE: &str = r#""f":"write","key":"other","value":"a","time":100"#;
+
 /// A lease of ten seconds whose key is gone after four.
-const EARLY_END: [&str; 3] = [
-    r#""f":"lease","key":"l","value":["grant",10000],"time":1000000000"#,
-    r#""f":"write","key":"k","value":"a","lease":"l","time":2000000000"#,
-    r#""f":"read","key":"k","value":null,"time":5000000000"#,
+const EARLY_END: [&str; 7] = [
+    r#""note":{"begin":{"prefix":"p/","members":[]}}"#,
+    r#""id":1,"time":1000000000,"request":{"grant":{"lease":"5","ttl":10}}"#,
+    r#""id":1,"time":1000000001,"header":[1],"response":{"lease":{"lease":"5","ttl":10}}"#,
+    r#""id":2,"time":2000000000,"request":{"put":{"key":"p/k","value":"a","lease":"5"}}"#,
+    r#""id":2,"time":2000000001,"header":[2],"response":{"put":{}}"#,
+    r#""id":3,"time":5000000000,"request":{"range":{"key":"p/k"}}"#,
+    r#""id":3,"time":5000000001,"header":[3],"response":{"range":{"items":[],"count":0}}"#,
 ];
 /// The key of that lease returns.
-const RETURN: &str = r#""f":"read","key":"k","value":"a","time":6000000000"#;
+const RETURN: [&str; 2] = [
+    r#""id":4,"time":6000000000,"request":{"range":{"key":"p/k"}}"#,
+    r#""id":4,"time":6000000001,"header":[3],
+       "response":{"range":{"items":[["p/k","a",2,2,1,"5"]],"count":1}}"#,
+];
 
 /// A transaction that fails on a compacted revision, and a list that shows its key.
 const FAILED: [&str; 5] = [
@@ -27,16 +39,15 @@ const FAILED: [&str; 5] = [
     r#""id":2,"f":"listed","rev":9,"items":[["x","1",9,9,1]],"count":1,"more":false"#,
 ];
 
-fn record(build: &str, operations: &[&str], log: &[&str]) -> TrialRecording {
+/// `log` has lines of this process.
+fn record(build: &str, process: &str, log: &[&str]) -> TrialRecording {
     let mut reader = Reader::default();
-    for fields in operations {
-        for kind in ["invoke", "ok"] {
-            reader.line(&format!(r#"{{"process":1,"type":"{kind}",{fields}}}"#)).unwrap();
-        }
+    for kind in ["invoke", "ok"] {
+        reader.line(&format!(r#"{{"process":1,"type":"{kind}",{WRITE}}}"#)).unwrap();
     }
     for fields in log {
-        let line = format!(r#"{{"process":"kubernetes","type":"info",{fields}}}"#);
-        reader.line(&line).unwrap();
+        let line = format!(r#"{{"process":"{process}","type":"info","native":true,{fields}}}"#);
+        reader.line(&line.replace('\n', "")).unwrap();
     }
     let mut record = crate::tests::record(&[]);
     record.recording.history = reader.finish();
@@ -49,15 +60,14 @@ fn record(build: &str, operations: &[&str], log: &[&str]) -> TrialRecording {
 fn outcome(record: &TrialRecording, accepted: &[&'static str]) -> (TrialVerdict, String) {
     let limits = Limits { steps: 10_000, go_on: &mut |_| true };
     let verdicts = kvraft_checker::check_history(record.history(), limits);
-    let limits = Limits { steps: 10_000, go_on: &mut |_| true };
-    let (verdict, matches) = judge(record, &verdicts, &accepted.iter().copied().collect(), limits);
+    let (verdict, matches) = judge(record, &verdicts, &accepted.iter().copied().collect());
     (verdict, Vec::from_iter(matches.bugs().iter().map(|it| it.name)).join(" "))
 }
 
 #[test]
 fn a_lease_matches_only_after_its_fault_and_only_if_nothing_else_is_wrong() {
-    let of = |build, operations: &[&str], kind: FaultKind, begun: u64, new_leader: u64| {
-        let mut record = record(build, operations, &[]);
+    let of = |build, log: &[&str], kind: FaultKind, begun: u64, new_leader: u64| {
+        let mut record = record(build, "store", log);
         record.injected_faults = vec![InjectedFault {
             kind: kind.to_string(),
             kinds: vec![kind],
@@ -93,14 +103,14 @@ fn a_lease_matches_only_after_its_fault_and_only_if_nothing_else_is_wrong() {
         "the leader stayed"
     );
     assert_eq!(of("etcd 3.4.23", &EARLY_END, FaultKind::Pause, 20, 21), unnamed, "a later fault");
-    let twice_wrong = [&EARLY_END[..], &[RETURN]].concat();
-    assert_eq!(of("etcd 3.4.23", &twice_wrong, FaultKind::Pause, 3, 4), unnamed);
+    let twice_wrong = [&EARLY_END[..], &RETURN].concat();
+    assert_eq!(of("etcd 3.4.23", &twice_wrong, FaultKind::Pause, 3, 4).0, TrialVerdict::Violation);
 }
 
 #[test]
 fn a_failed_transaction_excuses_only_the_difference_that_it_has_caused() {
     let of = |build, follows_failed_transaction, accepted: &[&'static str]| {
-        let mut record = record(build, &EARLY_END[..2], &FAILED);
+        let mut record = record(build, "kubernetes", &FAILED);
         let check = TrialCheck::new(EQUAL_REPLICAS, Err(Unmet::Broken("they differ".to_owned())));
         record.checks.push(TrialCheck { follows_failed_transaction, ..check });
         outcome(&record, accepted)

@@ -15,9 +15,9 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::connector::Connector;
-use crate::generator::{KeyPrefixes, lease_id_range};
 use crate::history_handle::HistoryHandle;
 use crate::node_endpoints::NodeEndpoints;
+use crate::prefixes::{KeyPrefixes, lease_id_range};
 use crate::workload::{Workload, WorkloadKind};
 use kvraft_etcd_client::{Client, Error, Options};
 use kvraft_types::LeaseId;

@@ -12,19 +12,20 @@ use std::fmt;
 use std::rc::Rc;
 
 use self::service::Service;
-use crate::generator::lease_id_range;
+use crate::etcd_workloads::groups::Groups;
 use crate::history_handle::HistoryHandle;
+use crate::prefixes::lease_id_range;
 use kvraft_checker::history::message::{Header, Id, Line, Note, Request, Response};
 use kvraft_etcd_client::tap::{CallTap, Tap};
-use kvraft_requests::{CallRecorder, Generator, Sink};
+use kvraft_requests::{CallRecorder, Sink};
 use kvraft_types::NodeId;
 
 pub(crate) struct Recorder {
     history_handle: HistoryHandle,
     last_id: Cell<u64>,
     pub service: RefCell<Service>,
-    /// Learns from every response, if the trial has one.
-    pub generator: OnceCell<Rc<RefCell<Generator>>>,
+    /// Generators, which learn from every response.
+    pub groups: OnceCell<Rc<Groups>>,
 }
 
 impl fmt::Debug for Recorder {
@@ -42,7 +43,7 @@ impl Recorder {
             history_handle,
             last_id: Cell::new(0),
             service: RefCell::default(),
-            generator: OnceCell::new(),
+            groups: OnceCell::new(),
         })
     }
 
@@ -63,8 +64,8 @@ impl Recorder {
             leases.retain(|lease| own.contains(&lease.0));
         }
         self.service.borrow_mut().response(id, &response);
-        if let Some(generator) = self.generator.get() {
-            generator.borrow_mut().learn(header, &response);
+        if let Some(groups) = self.groups.get() {
+            groups.learn(header, &response);
         }
         self.history_handle.message(Line {
             id,
