@@ -1,20 +1,23 @@
-//! Repeated fault sequences that chance would hardly produce. The exact times are still drawn from
-//! the seed.
+//! Fault sequences that chance would hardly produce. The exact times are still drawn from the seed.
 
 use std::time::Duration;
 
 use super::fault_combinations::ms;
-use super::schedule::{CrashLoss, Fault, FaultTrigger, RunSettings, SimFault, Target};
+use super::schedule::{
+    CrashLoss, Fault, FaultTrigger, OperatorRequest, RunSettings, SimFault, Target,
+};
 use kvraft_chaos::link::Policy;
 use kvraft_types::{NodeId, Random};
 
-/// Fault sequence that repeats throughout a run.
+/// Fault sequence that takes the place of a run's random faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FaultPattern {
     /// Two nodes are elected in turn, and each is isolated within milliseconds.
     Rivals,
     /// A leader with slow links can suddenly send nothing, and another leader is elected at once.
     FarLeader,
+    /// A leader that is cut off with a learner gives that learner the place of a voter.
+    ReplacementInMinority,
 }
 
 impl FaultPattern {
@@ -46,6 +49,7 @@ impl FaultPattern {
                 (setting.keys, setting.lease) = (1, true);
                 far_leader(random, duration)
             }
+            FaultPattern::ReplacementInMinority => replacement_in_minority(random),
         }
     }
 }
@@ -124,4 +128,20 @@ fn far_leader(random: &mut Random, duration: Duration) -> Vec<Fault> {
         begin += ROUND;
     }
     faults
+}
+
+/// Produces figure 10 of the paper on three nodes. Nodes 1 and 4 are a majority of the new voters,
+/// and nodes 2 and 3 a majority of the old ones.
+fn replacement_in_minority(random: &mut Random) -> Vec<Fault> {
+    let request =
+        |at, request| Fault::new(FaultTrigger::At(at), Duration::ZERO, SimFault::Operator(request));
+    let split = random.duration(ms(3_000)..ms(4_000));
+    let group = [NodeId(1), NodeId(4)].into();
+    let replace = OperatorRequest::Replace { target: Target::Node(NodeId(2)) };
+    vec![
+        request(ms(1_000), OperatorRequest::AddLearner),
+        request(ms(2_000), OperatorRequest::Transfer { to: Some(Target::Node(NodeId(1))) }),
+        Fault::new(FaultTrigger::At(split), ms(3_000), SimFault::Split { group }),
+        request(split + random.duration(Duration::ZERO..ms(100)), replace),
+    ]
 }

@@ -200,7 +200,7 @@ pub(super) async fn stop_and_read(
     if let Some(workloads) = &etcd_workloads {
         expectations.extend(workloads.finish(&nodes).await);
     }
-    let seen = etcd_workloads.map(|workloads| workloads.observations());
+    let seen = etcd_workloads.and_then(|workloads| workloads.observations());
     FinalChecks { worked, expectations, seen }
 }
 

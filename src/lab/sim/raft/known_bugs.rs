@@ -13,6 +13,7 @@ pub(super) fn search_for(bug: Bug) -> BugSearch {
     let plan = match bug {
         Bug::NoPreVote => half_dead_leader(plan),
         Bug::CommitOldTerm => SimulationOptions { nodes: (5, 5), ..plan },
+        Bug::JointIgnoresOld => SimulationOptions { nodes: (3, 3), ..plan },
         _ => plan,
     };
     BugSearch { plan, seeds, bias: description }
@@ -99,7 +100,12 @@ fn biased(bug: Bug) -> (u64, Bias, &'static str) {
             "leases are on; a leader with slow links can no longer send, and another is elected as \
              soon as no node is loyal to the first",
         ),
-        Bug::SingleServerChange | Bug::JointIgnoresOld | Bug::TruncationKeepsConfiguration => (
+        Bug::JointIgnoresOld => (
+            100,
+            Bias { script: Some(FaultPattern::ReplacementInMinority), ..only(MEMBERS, 4.0) },
+            "the leader of three nodes is cut off with a learner, and replaces a voter with it",
+        ),
+        Bug::SingleServerChange | Bug::TruncationKeepsConfiguration => (
             10_000,
             Bias { after_election: 0.4, ..only(MEMBERS, 4.0) },
             "members change all the time, and leaders are cut off",

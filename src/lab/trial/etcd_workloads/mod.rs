@@ -88,10 +88,11 @@ impl EtcdWorkloads {
         let prefix = options.prefixes.objects();
         let seen = Rc::<RefCell<WatchObservations>>::default();
         let registers = groups.has(WorkloadKind::Watch).then_some(&options.prefixes.keys);
+        let has_watches = registers.is_some() || groups.has(WorkloadKind::Kubernetes);
         let mut followers = Vec::new();
         let mut following = JoinSet::new();
         for member in &members {
-            for followed in registers.into_iter().chain([&prefix]) {
+            for followed in registers.into_iter().chain(has_watches.then_some(&prefix)) {
                 let follower = Rc::new(Follower {
                     member: member.clone(),
                     prefix: followed.clone(),
@@ -155,8 +156,9 @@ impl EtcdWorkloads {
         Some(served)
     }
 
-    pub fn observations(&self) -> WatchObservations {
-        self.seen.borrow().clone()
+    /// Returns `None` if no workload has watches.
+    pub fn observations(&self) -> Option<WatchObservations> {
+        (!self.followers.is_empty()).then(|| self.seen.borrow().clone())
     }
 
     /// Lists the keys through `nodes` and ends the watches, after all other clients have ended.
@@ -182,8 +184,8 @@ impl EtcdWorkloads {
         watches.into_iter().chain([TrialCheck::new("final lists", Ok(listed))]).collect()
     }
 
-    /// Checks that each follower on these members receives one more write. Returns `None` if the
-    /// cluster takes no writes, which another check reports.
+    /// Checks that each follower on these members receives one more write. Returns `None` if there
+    /// is none, or if the cluster takes no writes, which another check reports.
     async fn check_watches(&self, members: &[Member]) -> Option<Result<String, Unmet>> {
         let mut last = 0;
         let end = Instant::now() + CATCH_UP_TIMEOUT;
@@ -205,7 +207,7 @@ impl EtcdWorkloads {
                 sleep(POLL_INTERVAL).await;
             }
         }
-        let WatchObservations { watches, events, .. } = self.observations();
+        let WatchObservations { watches, events, .. } = self.observations()?;
         Some(Ok(format!("{watches} watches received {events} events, up to revision {last}")))
     }
 

@@ -72,7 +72,9 @@ impl Probes {
             tasks.spawn_local(probes.clone().repeat(leases::expire_while_waiting));
         }
         if has(WorkloadKind::Watch) {
-            tasks.spawn_local(watches::read_slowly(probes.clone(), prefixes.keys.clone()));
+            for prefix in [prefixes.keys.clone(), prefixes.objects()] {
+                tasks.spawn_local(watches::read_slowly(probes.clone(), prefix));
+            }
         }
         probes
     }

@@ -29,7 +29,7 @@ async fn read_until_error(watcher: &mut Watcher) -> WatchError {
     }
 }
 
-/// Shows the model the keys of the probes and of the lock service, which nobody else watches.
+/// Shows the model the keys of the probes, which nobody else watches.
 pub async fn follow_own_keys(probes: Rc<Probes>) {
     while let Ok(client) = probes.connector.etcd_client(probes.next_nodes(), Options::default()) {
         read_until_error(&mut watch(&client, &probes.prefix)).await;
