@@ -83,7 +83,7 @@ impl Request {
 
 impl Response {
     /// True if the response says that its request created a revision.
-    pub(crate) fn is_change(&self) -> bool {
+    pub fn is_change(&self) -> bool {
         match self {
             Response::Txn { responses, .. } => responses.iter().any(|(_, it)| it.is_change()),
             Response::Put { .. } | Response::Elected { .. } => true,

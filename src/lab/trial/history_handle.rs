@@ -132,7 +132,7 @@ impl HistoryHandle {
     /// Records a line for the checker's model, with the current time.
     pub(crate) fn message(&self, line: Line) {
         if let Some(writer) = &mut *self.inner.writer.borrow_mut() {
-            writer.write_line(&Line { time: self.now(), ..line }.to_text());
+            writer.message(&Line { time: self.now(), ..line });
         }
     }
 

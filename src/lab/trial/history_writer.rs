@@ -12,6 +12,7 @@ use xxhash_rust::xxh3::Xxh3;
 
 use super::evidence::WriteCounts;
 use super::memory_limit::MemoryLimit;
+use kvraft_checker::history::message::{Line, Response};
 use kvraft_checker::history::{Call, Event, Found, History, Outcome, Reader, Type};
 
 /// Operation on a register that a client is about to perform.
@@ -38,7 +39,7 @@ pub struct Invocation {
     pub operation: PlannedOperation,
 }
 
-/// Counts of the operations so far.
+/// Counts of the operations on registers so far, and of all writes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TrialProgress {
     pub begun: u64,
@@ -119,10 +120,6 @@ impl HistoryWriter {
                 if let Found::Value(value) = found {
                     event.value = Some(text(value.as_ref()));
                 }
-                if !invocation.operation.call.only_looks() {
-                    self.progress.acknowledged = Some(now);
-                    self.progress.writes += 1;
-                }
             }
             Outcome::Mismatch => event.error = Some("mismatch".to_owned()),
             Outcome::Failed | Outcome::Unknown => {}
@@ -130,11 +127,20 @@ impl HistoryWriter {
         self.write_event(&event);
     }
 
+    /// Records a line for the checker's model. These lines have the writes of all workloads.
+    pub(crate) fn message(&mut self, line: &Line) {
+        if line.response.as_ref().is_some_and(Response::is_change) {
+            self.progress.acknowledged = Some(line.time);
+            self.progress.writes += 1;
+        }
+        self.write_line(&line.to_text());
+    }
+
     fn write_event(&mut self, event: &Event) {
         self.write_line(&event.to_line());
     }
 
-    pub(crate) fn write_line(&mut self, line: &str) {
+    fn write_line(&mut self, line: &str) {
         self.lines += 1;
         self.hash.update(line.as_bytes());
         if let Some(out) = &mut self.out
@@ -249,7 +255,6 @@ mod tests {
         }
         let progress = writer.progress();
         assert_eq!((progress.begun, progress.ok, progress.failed, progress.unknown), (7, 3, 2, 2));
-        assert_eq!(progress.acknowledged, Some(1));
         let recording = writer.finish();
         assert_eq!((recording.lines, recording.trouble), (14, None));
         for (operation, (invocation, ended)) in recording.history.operations.iter().zip(&steps) {
@@ -259,6 +264,17 @@ mod tests {
             );
             assert_eq!((operation.process, operation.node), (invocation.process, Some(2)));
         }
+    }
+
+    #[test]
+    fn only_a_response_that_reports_a_change_is_an_acknowledged_write() {
+        let mut writer = HistoryWriter::new(None);
+        for (time, deleted) in [(1, 1), (2, 0)] {
+            let response = Some(Response::Delete { deleted, previous: Box::default() });
+            writer.message(&Line { time, response, ..Line::default() });
+        }
+        let TrialProgress { writes, acknowledged, .. } = writer.progress();
+        assert_eq!((writes, acknowledged), (1, Some(1)));
     }
 
     #[test]

@@ -46,8 +46,8 @@ pub struct Workload {
     pub read_percent: u64,
 }
 
-/// Adds `register` if no kind has registers. Aimed faults, readers and the expectations of a
-/// scenario all follow the operations on registers.
+/// Adds `register` if no kind has registers. The readers and the expectations of a scenario
+/// follow the operations on registers.
 pub fn with_default(mut kinds: Vec<WorkloadKind>) -> Vec<WorkloadKind> {
     if kinds.iter().all(|kind| kind.needs_etcd_api()) {
         kinds.insert(0, WorkloadKind::Register);

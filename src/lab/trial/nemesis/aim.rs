@@ -24,7 +24,7 @@ const MOMENT_TIMEOUT: Duration = Duration::from_millis(2_500);
 const FAULT_LIFETIME: Duration = Duration::from_secs(8);
 const POLL_INTERVAL: Duration = Duration::from_millis(15);
 /// Number of writes that make a [`Moment::Acknowledgement`]. A single one may be older than the
-/// last step, or may only grant a lease.
+/// last step.
 const ACKNOWLEDGED_WRITES: u64 = 4;
 /// Time for which a burst or a compaction waits. A leader that is cut off never answers.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(250);
