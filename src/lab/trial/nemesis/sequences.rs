@@ -140,6 +140,7 @@ fn leave_leader_in_minority(voters: &Voters, _: &mut Random) -> Vec<Step> {
     vec![
         Inject("clock", on(&[voters.leader], NodeFault::Clock(ClockFault::Stop))),
         partition(&[&[voters.leader], &dispensable[1..]].concat()),
+        Burst,
         Await(Moment::NewLeader),
         Await(Moment::Acknowledgement),
         Wait(READING_TIME),
