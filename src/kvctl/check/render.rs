@@ -88,13 +88,19 @@ pub fn to_json<'a>(checked: &CheckResult<'a>) -> CheckJson<'a> {
         }
         _ => None,
     });
+    // The model judges the keys of all messages at once, so most of them have no subject.
+    let keys = checked.history.keys.len();
+    let of_model = keys.saturating_sub(checked.count(|_| true));
+    let stopped =
+        checked.count(|judged| *judged == SubjectVerdict::Unknown(UnknownReason::Stopped));
+    let undecided = if stopped > 0 || checked.subjects.is_empty() { of_model } else { 0 };
     CheckJson {
         verdict: checked.verdict().name(),
         operations: checked.history.counts(),
-        keys: checked.count(|_| true),
-        keys_valid: checked.count(|judged| matches!(judged, SubjectVerdict::Valid)),
+        keys,
+        keys_valid: checked.count(|judged| *judged == SubjectVerdict::Valid) + of_model - undecided,
         keys_violated: checked.violated(),
-        keys_unknown: checked.unknown(),
+        keys_unknown: checked.unknown() + undecided,
         seconds: checked.elapsed.as_secs_f64(),
         properties: checked.properties.clone(),
         violations: json(all_violations(checked.subjects, checked.known_bugs)),
@@ -155,11 +161,10 @@ fn explain_verdict(printed: &CheckJson<'_>, checked: &CheckResult<'_>) -> String
     if let Some(why) = checked.why_without_evidence() {
         return format!("{why}, so nothing was checked");
     }
+    let keys = counted(printed.keys as u64, "key");
     if printed.keys_unknown > 0 {
-        let keys = counted(printed.keys as u64, "key");
         return format!("{} of {keys} could not be decided", printed.keys_unknown);
     }
-    let keys = counted(checked.history.keys.len() as u64, "key");
     let operations = counted(checked.history.calls().count() as u64, "operation");
     format!("{operations} on {keys} in {}", short_duration(checked.elapsed))
 }
