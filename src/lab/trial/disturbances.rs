@@ -196,7 +196,8 @@ impl Disturbances {
         operated: &[Range<u64>],
     ) -> bool {
         let requests = own.iter().filter(|it| it.id.is_none() && it.kinds.is_empty());
-        let mut requests = requests.map(|it| it.begun..it.ended).chain(operated.iter().cloned());
+        let mut requests =
+            requests.map(|request| request.begun..request.ended).chain(operated.iter().cloned());
         self.is_caused_by_fault(action)
             || requests.any(|request| widened(&request).contains(&action.period.start))
     }

@@ -125,15 +125,19 @@ impl LoadGenerator {
             history_handle: history_handle.clone(),
             stopped: stopped.clone(),
         };
-        let readers =
-            Vec::from_iter((first_reader..).zip(nodes).filter(|_| has_readers).map(reader));
+        let read_nodes = if has_readers { nodes } else { &[] };
+        let readers = Vec::from_iter((first_reader..).zip(read_nodes).map(reader));
         let last_reader = readers.last().cloned();
         clients.extend(readers.into_iter().map(|reader| spawn_local(reader.run())));
         LoadGenerator {
             stop,
             nodes: shared_nodes,
             last_reader,
-            reader_lanes: nodes.iter().map(|it| it.node).zip(first_reader..).collect(),
+            reader_lanes: nodes
+                .iter()
+                .map(|endpoints| endpoints.node)
+                .zip(first_reader..)
+                .collect(),
             clients: Tasks(clients),
             has_leases: workload.has_leases(),
             connector,

@@ -55,7 +55,8 @@ impl Reader {
             let invocation = Invocation { process: *process, node: self.node.node.0, operation };
             self.history_handle.invoke(&invocation);
             uses_etcd_api = has_both_apis && !uses_etcd_api;
-            let (read, consistency) = (&invocation.operation, self.workload.reads);
+            let read = &invocation.operation;
+            let consistency = self.workload.reads;
             let ended = match uses_etcd_api {
                 true => clients.perform_with_etcd_api(read, consistency).await,
                 false => clients.perform(read, consistency).await,

@@ -1,4 +1,4 @@
-//! What the watches that last for a whole trial have gone through.
+//! Statistics of the watches that last for a whole trial.
 
 use serde::Serialize;
 

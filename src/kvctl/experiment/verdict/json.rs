@@ -61,11 +61,11 @@ struct HistoryFile<'a> {
 impl Verdict<'_> {
     pub fn to_json(&self) -> VerdictJson<'_> {
         let recording = &self.record.recording;
-        let users_faults = self.record.injected_faults.iter().filter(|it| it.is_users);
-        let users_faults = users_faults.map(|it| UsersFault {
-            what: &it.what,
-            began_seconds: Duration::from_nanos(it.begun).as_secs_f64(),
-            ended_seconds: Duration::from_nanos(it.ended).as_secs_f64(),
+        let users_faults = self.record.injected_faults.iter().filter(|fault| fault.is_users);
+        let users_faults = users_faults.map(|fault| UsersFault {
+            what: &fault.what,
+            began_seconds: Duration::from_nanos(fault.begun).as_secs_f64(),
+            ended_seconds: Duration::from_nanos(fault.ended).as_secs_f64(),
         });
         VerdictJson {
             verdict: self.verdict,

@@ -178,7 +178,8 @@ impl EtcdWorkloads {
         {
             list(&first.client, &self.prefix, at).await;
         }
-        let (count, requests) = (answering.len(), self.requests.get());
+        let count = answering.len();
+        let requests = self.requests.get();
         let listed = format!("{count} nodes list the keys after {requests} requests");
         let watches = watched.map(|outcome| TrialCheck::new("watches", outcome));
         watches.into_iter().chain([TrialCheck::new("final lists", Ok(listed))]).collect()
@@ -199,7 +200,8 @@ impl EtcdWorkloads {
             };
             while let Some(follower) = self.followers.iter().find(is_behind) {
                 if Instant::now() >= end {
-                    let (node, reached) = (follower.member.node, follower.reached.get());
+                    let node = follower.member.node;
+                    let reached = follower.reached.get();
                     return Some(Err(Unmet::Broken(format!(
                         "the watch on node {node} reached only revision {reached} of {last}"
                     ))));
@@ -218,8 +220,11 @@ impl EtcdWorkloads {
     /// revisions would differ between the members, so this must be the last request of a trial.
     /// Afterwards, the members that lack the key receive it too, which makes them equal again.
     pub async fn fail_on_compacted_read<T>(&self, compare: impl Future<Output = T>) -> Option<T> {
+        if !self.may_compact {
+            return None;
+        }
         let key = format!("{}{FAILING_KEY}", self.prefix);
-        for member in self.members.iter().take_while(|_| self.may_compact) {
+        for member in &self.members {
             let client = member.with_default_timeout().client;
             if !list(&client, &self.prefix, 0).await {
                 continue;

@@ -101,7 +101,8 @@ impl Follower {
             if message.canceled {
                 return None;
             } else if message.created {
-                let (node, since) = (self.member.node, self.clock.now());
+                let node = self.member.node;
+                let since = self.clock.now();
                 *period = Some(seen.periods.len());
                 seen.periods.push(WatchPeriod { node, since, until: u64::MAX });
                 seen.watches += 1;
