@@ -7,8 +7,8 @@
 //! informs its core that everything up to that entry is committed, and answers the client once it
 //! has applied as much.
 //!
-//! The write is committed in any case. If the client's timeout is about to expire because the
-//! follower lacks much of the log, the client is told of the success anyway.
+//! If the follower lacks so much of the log that the client's time runs out, the outcome is
+//! "unknown", as in etcd. A success would promise a state that this node cannot show yet.
 //!
 //! # Lost messages
 //! A forward or its response may be lost, and a leader that restarts forgets its forwards. The
@@ -33,7 +33,7 @@
 mod large_writes;
 mod questions;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::PeerMessage;
@@ -50,9 +50,6 @@ use questions::Questions;
 /// Forwarded requests and open questions of a follower.
 #[derive(Clone, Debug, Default)]
 pub struct Forwards {
-    /// Responses held back until an entry is applied here, by the index of that entry.
-    held: BTreeMap<(LogIndex, RequestId), HeldResponse>,
-    deadlines: BTreeSet<(Instant, LogIndex, RequestId)>,
     questions: Questions,
     /// Receiver of the latest forward, until no response is outstanding.
     pub(super) receiver: Option<NodeId>,
@@ -65,36 +62,10 @@ pub struct Forwards {
     departing: Option<(NodeId, Instant)>,
 }
 
-/// Response to a write that is committed but not applied here yet.
-#[derive(Clone, Debug)]
-struct HeldResponse {
-    origin: Origin,
-    response: Response,
-    deadline: Instant,
-}
-
 impl Forwards {
-    /// Time at which the next held response must be sent, or a question asked.
+    /// Time at which the next question is asked.
     pub fn next_deadline(&self) -> Option<Instant> {
-        let answer = self.deadlines.first().map(|(deadline, ..)| *deadline);
-        let question = self.questions.timer.map(|(due, _)| due);
-        [answer, question].into_iter().flatten().min()
-    }
-
-    /// Removes and returns the responses whose entry is applied or whose deadline has passed.
-    fn release(&mut self, now: Instant, applied: LogIndex) -> Vec<HeldResponse> {
-        let mut released = Vec::new();
-        while let Some(first) = self.held.first_entry().filter(|entry| entry.key().0 <= applied) {
-            let ((at, request_id), held) = first.remove_entry();
-            self.deadlines.remove(&(held.deadline, at, request_id));
-            released.push(held);
-        }
-        while let Some(next) = self.deadlines.first().copied().filter(|next| next.0 <= now) {
-            self.deadlines.remove(&next);
-            released.extend(self.held.remove(&(next.1, next.2)));
-        }
-        assert_eq!(self.held.len(), self.deadlines.len(), "each held response has one deadline");
-        released
+        self.questions.timer.map(|(due, _)| due)
     }
 
     /// Returns true if a request that `node` has forwarded in `term` is new. Otherwise handles it.
@@ -161,33 +132,7 @@ impl Forwards {
         self.questions.answered(request_id);
     }
 
-    /// Passes on the response of a leader that had applied `at`, or holds it back.
-    pub(super) fn deliver(
-        &mut self,
-        cx: &mut Context<impl Consensus>,
-        request_id: RequestId,
-        response: Response,
-        at: LogIndex,
-    ) {
-        let Some(pending) = cx.pending.remove(request_id) else { return };
-        // A removed node does not receive the entry that removes it.
-        let leaves = pending.request == Request::Member(MemberRequest::Remove { node: cx.id });
-        let is_done =
-            matches!(response, Response::Written(_) | Response::Member(MemberResult::Done { .. }));
-        let has_room = self.held.len() < cx.options.max_requests;
-        if !is_done || leaves || at <= cx.state.index() || !has_room {
-            return cx.answer(pending.origin, response);
-        }
-        // A response at the very end of the client's timeout would arrive too late.
-        let deadline = pending.arrived + pending.deadline.since(pending.arrived) * 9 / 10;
-        self.deadlines.insert((deadline, at, request_id));
-        let held = HeldResponse { origin: pending.origin, response, deadline };
-        let replaced = self.held.insert((at, request_id), held);
-        assert!(replaced.is_none(), "request {request_id} has two responses");
-    }
-
-    /// Answers the clients whose writes are applied here or whose deadline has passed, and asks
-    /// about late responses.
+    /// Asks about late responses.
     pub(super) fn maintain<C: Consensus>(&mut self, cx: &mut Context<C>, core: &C) {
         if let Some(receiver) = self.receiver
             && self.questions.timer.is_none_or(|(due, _)| due <= cx.now)
@@ -201,9 +146,6 @@ impl Forwards {
             let newest = cx.pending.forwarded().next_back();
             self.questions.timer = newest.map(|(id, ..)| (cx.now + timeout, id));
             self.receiver = newest.map(|(_, to, _)| to);
-        }
-        for HeldResponse { origin, response, .. } in self.release(cx.now, cx.state.index()) {
-            cx.answer(origin, response);
         }
     }
 
@@ -245,6 +187,25 @@ impl Forwards {
         for (id, (to, term)) in self.questions.select(cx.now, timeout, late.collect()) {
             cx.send(to, PeerMessage::ForwardQuestion { ticket: id, term });
         }
+    }
+}
+
+/// Passes on the response of a leader that had applied `at`, once this node has applied as much.
+pub(super) fn deliver(
+    cx: &mut Context<impl Consensus>,
+    request_id: RequestId,
+    response: Response,
+    at: LogIndex,
+) {
+    let Some(pending) = cx.pending.get(request_id) else { return };
+    // A removed node does not receive the entry that removes it.
+    let leaves = pending.request == Request::Member(MemberRequest::Remove { node: cx.id });
+    let is_done =
+        matches!(response, Response::Written(_) | Response::Member(MemberResult::Done { .. }));
+    if is_done && !leaves && cx.state.index() < at {
+        cx.pending.hold(request_id, response, at);
+    } else {
+        cx.finish(request_id, response);
     }
 }
 

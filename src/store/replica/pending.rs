@@ -7,7 +7,7 @@
 //!
 //! ```text
 //!               another replica leads                 the answer
-//!   Waiting ─────────────────────────────► Forwarded ──────────►
+//!   Waiting ─────────────────────────────► Forwarded ──────────► Applying{at} ──► answered
 //!      │ ▲                                    │
 //!      │ └─────── the leader refused it ──────┘
 //!      │ this replica leads
@@ -37,6 +37,8 @@ pub struct PendingRequest {
     pub arrived: Instant,
     pub deadline: Instant,
     pub stage: Stage,
+    /// Response of the leader, which waits until this replica has applied the change.
+    pub held: Option<Response>,
     /// Lease that the write revokes, if any.
     pub revokes: Option<LeaseId>,
     /// Parent context of a traced request.
@@ -143,6 +145,14 @@ impl PendingRequests {
         self.index(request_id, stage);
     }
 
+    /// Keeps the leader's response to a forwarded request until `at` is applied.
+    pub(crate) fn hold(&mut self, request_id: RequestId, response: Response, at: LogIndex) {
+        self.advance(request_id, Stage::Applying { at });
+        if let Some(pending) = self.requests.get_mut(&request_id) {
+            pending.held = Some(response);
+        }
+    }
+
     /// Removes a request, so that it can be answered.
     pub fn remove(&mut self, request_id: RequestId) -> Option<PendingRequest> {
         let pending = self.requests.remove(&request_id)?;
@@ -232,7 +242,7 @@ impl PendingRequests {
         self.proposed.range(range).map(|(_, _, request_id)| *request_id).collect()
     }
 
-    /// Returns the reads that can be answered once `applied` is applied.
+    /// Returns the requests that can be answered once `applied` is applied.
     pub fn answerable(&self, applied: LogIndex) -> Vec<RequestId> {
         let range = ..=(applied, RequestId(u64::MAX));
         self.applying.range(range).map(|(_, request_id)| *request_id).collect()
@@ -258,7 +268,7 @@ impl PendingRequest {
         trace: Option<TraceContext>,
     ) -> PendingRequest {
         let (deadline, stage) = (arrived + timeout, Stage::Waiting);
-        PendingRequest { origin, request, arrived, deadline, stage, revokes: None, trace }
+        PendingRequest { origin, request, arrived, deadline, stage, held: None, revokes: None, trace }
     }
 
     /// True if the request is traced.
@@ -303,6 +313,9 @@ impl PendingRequest {
                 TimedOut,
                 "no majority confirmed in time that this node still leads, so it must not answer",
             ),
+            Stage::Applying { at } if self.held.is_some() => Response::Unknown(format!(
+                "the leader has made the change, but this node did not reach index {at} in time",
+            )),
             Stage::Applying { at } => {
                 refused(TimedOut, &format!("the state did not reach index {at} in time"))
             }

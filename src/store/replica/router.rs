@@ -7,7 +7,7 @@ use super::admin::AdminRequests;
 use super::admission::admit;
 use super::byzantine::timed_out;
 use super::context::{Context, busy, invalid, no_leader};
-use super::forward::Forwards;
+use super::forward::{self, Forwards};
 use super::latency_samples::MAX_SAMPLES;
 use super::lessor::Lessor;
 use super::member_requests::Membership;
@@ -118,7 +118,7 @@ impl Router {
                 self.dispatch(cx, request_id);
             }
         } else {
-            self.forwards.deliver(cx, request_id, response, at);
+            forward::deliver(cx, request_id, response, at);
         }
     }
 
@@ -204,12 +204,16 @@ impl Router {
             cx.finish(request_id, Response::Unknown(why.into()));
         }
         self.admin.installed(cx, index);
-        self.answer_reads(cx);
+        self.answer_applied(cx);
     }
 
-    pub fn answer_reads(&mut self, cx: &mut Context<impl Consensus>) {
+    /// Answers the reads and the forwarded writes that have waited for the applied entries.
+    pub fn answer_applied(&mut self, cx: &mut Context<impl Consensus>) {
         for request_id in cx.pending.answerable(cx.state.index()) {
-            self.answer_read(cx, request_id);
+            match cx.pending.get(request_id).and_then(|pending| pending.held.clone()) {
+                Some(response) => cx.finish(request_id, response),
+                None => self.answer_read(cx, request_id),
+            }
         }
     }
 

@@ -9,25 +9,19 @@ use kvraft_replica::{Event, Replica};
 use kvraft_sim::schedule::{SimFault, Target};
 use kvraft_types::{NodeId, Revision, Term};
 
-use crate::replica::clients::{TIMEOUT, put};
+use crate::replica::clients::put;
 use crate::replica::world::{FOREVER, MILLI, TestResult, World};
 
 /// Timeout that no request should reach.
 const LONG: Duration = Duration::from_secs(10);
 
 /// Checks that a client can read its own writes from `id`. The node, whose state has the revision
-/// `applied`, may acknowledge only writes that it has applied, unless the client has `waited` for
-/// nearly its whole timeout.
-pub fn is_applied_here(
-    id: NodeId,
-    applied: Revision,
-    response: &Response,
-    waited: Duration,
-) -> TestResult {
+/// `applied`, may acknowledge only writes that it has applied.
+pub fn is_applied_here(id: NodeId, applied: Revision, response: &Response) -> TestResult {
     match written(response) {
-        Ok(revision) if revision > applied && waited < TIMEOUT * 9 / 10 => Err(format!(
-            "node {id} acknowledges revision {revision} after {waited:?}, at {applied}"
-        )),
+        Ok(revision) if revision > applied => {
+            Err(format!("node {id} acknowledges revision {revision} at {applied}"))
+        }
         _ => Ok(()),
     }
 }
@@ -94,18 +88,15 @@ fn an_idle_cluster_applies_a_write_everywhere_at_once() -> TestResult {
 
 /// The follower learns that the write succeeded, but never receives the entry.
 #[test]
-fn a_committed_write_succeeds_even_if_the_follower_cannot_apply_it() -> TestResult {
+fn a_follower_does_not_acknowledge_a_write_that_it_cannot_apply() -> TestResult {
     let (mut world, leader) = group(1)?;
     let follower = NodeId(leader.0 % 3 + 1);
     world.script().lose_entries_to = Some(follower);
     world.send(follower, put(b"far"), LONG)?;
-    let began = world.now();
-    let revision = written(&world.receive(2 * LONG)?)?;
-    assert!(world.status(follower).map(|status| status.revision) < Some(revision));
-    let waited = world.now().since(began);
+    let response = world.receive(2 * LONG)?;
     assert!(
-        waited > LONG / 2 && waited < LONG,
-        "the answer arrives before the client's timeout: {waited:?}"
+        matches!(&response, Response::Unknown(why) if why.contains("has made the change")),
+        "{response:?}"
     );
     world.script().lose_entries_to = None;
     world.heal()?;

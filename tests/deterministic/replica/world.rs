@@ -44,8 +44,8 @@ pub struct World {
     pub orders: BTreeMap<RequestId, AdminResult>,
     /// Unanswered admin requests, with their nodes.
     pending_orders: BTreeMap<RequestId, NodeId>,
-    /// Start of each request of `clients`, on its node's clock.
-    sent_at: BTreeMap<RequestId, Instant>,
+    /// Unanswered requests of `clients`.
+    open_requests: BTreeSet<RequestId>,
     /// Final counters of the replicas that crashed.
     crashed: Vec<Counters>,
     last_request: u64,
@@ -131,7 +131,7 @@ impl World {
             responses: Vec::new(),
             orders: BTreeMap::new(),
             pending_orders: BTreeMap::new(),
-            sent_at: BTreeMap::new(),
+            open_requests: BTreeSet::new(),
             crashed: Vec::new(),
             last_request: TEST_TICKETS,
             last_order: 0,
@@ -199,8 +199,8 @@ impl World {
     fn handle(&mut self, id: NodeId, event: ScriptEvent<Raft>) -> TestResult {
         match event {
             ScriptEvent::Response { ticket, response, revision } => {
-                if let Some(sent) = self.sent_at.remove(&ticket) {
-                    is_applied_here(id, revision, &response, self.local_time(id).since(sent))?;
+                if self.open_requests.remove(&ticket) {
+                    is_applied_here(id, revision, &response)?;
                     self.clients.answered(ticket, response)?;
                 } else {
                     self.responses.push(response.clone());
@@ -223,10 +223,6 @@ impl World {
             }
         }
         Ok(())
-    }
-
-    fn local_time(&self, id: NodeId) -> Instant {
-        self.sim.nodes[index(id)].clock.local(self.now())
     }
 }
 
@@ -377,7 +373,7 @@ impl World {
             return Ok(());
         }
         let Some((ticket, request)) = self.clients.ask(&mut self.random) else { return Ok(()) };
-        self.sent_at.insert(ticket, self.local_time(id));
+        self.open_requests.insert(ticket);
         self.submit(id, (ticket, request))
     }
 

@@ -125,7 +125,7 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
             }
         });
         if let Some(index) = last {
-            self.router.answer_reads(&mut self.cx);
+            self.router.answer_applied(&mut self.cx);
             self.cx.inputs.push_back(Input::Applied { index });
         }
         if self.log.has_set_aside() && self.has_caught_up() {
