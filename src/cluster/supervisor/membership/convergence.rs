@@ -78,9 +78,12 @@ impl Membership {
         if (leader.term, leader.commit_index) < (before.term, before.commit_index) {
             return false;
         }
-        self.committed.replace(Some(leader.clone()));
+        let is_first = self.committed.replace(Some(leader.clone())).is_none();
         for id in self.nodes.ids().into_iter().filter(|_| self.cluster.remote.is_none()) {
-            if leader.is_member(id) && !before.is_member(id) {
+            // A request may add a node before the first status is recorded.
+            let is_new =
+                self.nodes.get(id).is_some_and(|node| node.joins_as.is_some() && node.start == 0);
+            if leader.is_member(id) && (!before.is_member(id) || is_first && is_new) {
                 self.cluster.record(Some(id), EventKind::MemberAdded, "as a learner");
             }
             if leader.voters.contains(&id) && !before.voters.contains(&id) {
