@@ -134,7 +134,7 @@ async fn run(global: &Global, command: DrillCommand) -> CommandResult {
     match subject {
         Subject::Fault(exercise) => {
             let options = DrillOptions { exercise, seed, within, timeout, supervisor, yes };
-            let drill = Drill::new(options, clock);
+            let drill = Drill::start(&cluster, options, clock).await?;
             let start_options = StartOptions::default();
             let watchdog = SupervisorWatchdog { directory: &directory, start_options };
             conduct(session, drill, Some(watchdog)).await

@@ -17,8 +17,9 @@ use kvraft_cli::failure::Failure;
 use kvraft_cli::output;
 use kvraft_handle::upgrade::Rollout;
 use kvraft_trial::experiment::cluster::RunningCluster;
-use kvraft_trial::experiment::{Experiment, ExperimentError, FaultLog, Faults, STAGE_LIMIT};
-use kvraft_trial::scenario_runner::TimedMessage;
+use kvraft_trial::experiment::{
+    Experiment, ExperimentError, FaultLog, Faults, STAGE_LIMIT, TimedMessage,
+};
 use kvraft_trial::{HistoryHandle, InjectedFault, Trial, TrialOptions, drill};
 
 /// Time for which the clients use each mixture of versions.

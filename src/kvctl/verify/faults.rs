@@ -7,7 +7,7 @@ use kvraft_consensus::Algorithm;
 use kvraft_protocol::unsupported;
 use kvraft_supervisor::consent::Consent;
 use kvraft_supervisor::engine::{Engine, EngineSettings};
-use kvraft_trial::nemesis::admin_faults::AdminFaultKind;
+use kvraft_trial::nemesis::admin_kinds::AdminFaultKind;
 use kvraft_trial::nemesis::fault_kinds::{for_engine, needs_processes};
 use kvraft_trial::nemesis::random_faults::Selection;
 

@@ -438,7 +438,7 @@ async fn verify(
             has_faults: true,
             ..progress::wording(trial.history_handle(), command.duration)
         };
-        let faults = RandomFaults::start(&cluster, fault_options, trial.history_handle());
+        let faults = RandomFaults::start(&cluster, fault_options, trial.history_handle()).await?;
         let experiment = Experiment { load: trial, faults, watchdog: Some(watchdog) };
         let terminal =
             Terminal::new(global, wording, Some(&files)).accepting(command.accept.bugs());

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::{fmt, slice};
 
+use super::admin_action::AdminAction;
 use super::command_line::{CommandLine, SelectorParser};
 use super::diagnostic::Diagnostic;
 use super::program::ServiceFault;
@@ -23,9 +24,20 @@ pub enum StepAction {
     ClientFault(ClientInjection),
     /// Injects a fault into a service of the program under test.
     ServiceFault(ServiceFault),
-    /// Ends all faults.
-    Heal,
+    Heal(Healed),
     Admin(AdminStep),
+    /// Request for which a seed has already chosen the nodes.
+    Resolved(AdminAction),
+}
+
+/// Faults that a step ends.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Healed {
+    All,
+    /// The faults of the steps with this name.
+    Named(String),
+    /// All faults except that of the previous step.
+    Earlier,
 }
 
 impl StepAction {
@@ -129,7 +141,7 @@ pub fn parse(text: SpannedText<'_>, reader: &mut SelectorParser) -> Result<StepA
     let verb = line.expect("the step's action")?;
     let admin = |request| Ok(StepAction::Admin(request));
     match verb.text {
-        "heal" => line.finish().map(|()| StepAction::Heal),
+        "heal" => line.finish().map(|()| StepAction::Heal(Healed::All)),
         "service" => ServiceFault::parse(line).map(StepAction::ServiceFault),
         "node" => admin(node(line, reader)?),
         "leader" => admin(leader(line, reader)?),

@@ -7,6 +7,7 @@ use super::action::{AdminStep, StepAction};
 use super::diagnostic::Diagnostic;
 use super::expectation::{Expectation, OperationKind};
 use super::model::{ExpectationScope, Expected, Scenario, Step};
+use super::roles::Roles;
 use super::trigger::Condition;
 use kvraft_chaos::client::{self, ClientInjection};
 use kvraft_chaos::{ClusterView, FaultId, Injection};
@@ -96,7 +97,10 @@ fn check_fault(scenario: &Scenario, step: &Step, errors: &mut Vec<Diagnostic>) {
             leader: Some(*leader),
             ..ClusterView::default()
         };
-        let action = match step.action.with_follower(&view, |_| true, |_| false) {
+        let roles =
+            Roles { view, fault_model: model, running: all.clone(), stopped: BTreeSet::new() };
+        let view = &roles.view;
+        let action = match roles.choose_follower(&step.action) {
             Ok(action) => action,
             Err(why) => return Some(why.to_string()),
         };
@@ -106,11 +110,11 @@ fn check_fault(scenario: &Scenario, step: &Step, errors: &mut Vec<Diagnostic>) {
                 let mut injection = Injection::new(spec, by);
                 injection.flap = flap;
                 injection.duration_millis = duration_millis;
-                injection.start(FaultId(0), &view, model, 0).err().map(|why| why.to_string())
+                injection.start(FaultId(0), view, model, 0).err().map(|why| why.to_string())
             }
             StepAction::ClientFault(injection) => {
                 let injection = ClientInjection { flap, duration_millis, ..injection };
-                client::start(injection, FaultId(0), &view, model, 0).err()
+                client::start(injection, FaultId(0), view, model, 0).err()
             }
             _ => None,
         }
@@ -132,7 +136,7 @@ fn within(inner: &std::ops::Range<usize>, outer: &std::ops::Range<usize>) -> boo
 fn check_end(scenario: &Scenario, index: usize, step: &Step, errors: &mut Vec<Diagnostic>) {
     let starts = |step: &Step| matches!(step.action, StepAction::Admin(AdminStep::Start { .. }));
     let later = |is: &dyn Fn(&Step) -> bool| scenario.steps[index + 1..].iter().any(is);
-    let heals = |step: &Step| step.action == StepAction::Heal;
+    let heals = |step: &Step| matches!(step.action, StepAction::Heal(_));
     let ends_by_itself = match &step.action {
         StepAction::ClientFault(it) => it.clients.iter().all(|fault| fault.count.is_some()),
         _ => step.is_momentary(),

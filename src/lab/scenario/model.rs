@@ -66,15 +66,22 @@ pub struct Step {
     pub at: Range<usize>,
     /// Line number, from 1.
     pub line: usize,
+    /// Name under which reports list the step, and by which a later step can heal its fault.
+    pub name: Option<String>,
     pub trigger: Trigger,
+    /// Time after which the step is left out, if its condition is unmet or its action is refused.
+    pub patience: Option<Duration>,
     /// Calls that take the place of the trigger's condition.
     pub calls: Option<CallCondition>,
     pub action: StepAction,
     /// Text of the action in the file.
     pub text: String,
-    /// Duration of a fault. Without one, the fault lasts until it is healed.
+    /// Duration of a fault, or time limit of a request. Without one, a fault lasts until it is
+    /// healed.
     pub lasts: Option<Duration>,
     pub flap: Option<Flap>,
+    /// True if the next step waits until no operator's request is in progress.
+    pub is_awaited: bool,
     /// True if the simulator leaves the step out.
     pub is_live_only: bool,
     /// Expectations for the time while the fault lasts.
@@ -84,21 +91,40 @@ pub struct Step {
 }
 
 impl Step {
-    /// Returns a step that begins at a fixed time, and is in no file yet.
-    pub fn at(time: Duration, action: StepAction, text: String) -> Step {
+    /// Returns a step that follows the previous one at once, and is in no file yet.
+    pub fn next(action: StepAction) -> Step {
         Step {
             at: 0..0,
             line: 0,
-            trigger: Trigger { condition: Condition::At(time), wait: Duration::ZERO },
+            name: None,
+            trigger: Trigger { condition: Condition::Next, wait: Duration::ZERO },
+            patience: None,
             calls: None,
             action,
-            text,
+            text: String::new(),
             lasts: None,
             flap: None,
+            is_awaited: false,
             is_live_only: false,
             expect: Vec::new(),
             then: Vec::new(),
         }
+    }
+
+    /// Returns a step that begins at a fixed time.
+    pub fn at(time: Duration, action: StepAction, text: String) -> Step {
+        Step { action, text, ..Step::awaiting(Condition::At(time), None) }
+    }
+
+    /// Returns a step that only waits.
+    pub fn awaiting(condition: Condition, patience: Option<Duration>) -> Step {
+        let trigger = Trigger { condition, wait: Duration::ZERO };
+        Step { trigger, patience, ..Step::next(StepAction::Nothing) }
+    }
+
+    /// Delays the step by this time after its condition is met.
+    pub fn after(self, wait: Duration) -> Step {
+        Step { trigger: Trigger { wait, ..self.trigger }, ..self }
     }
 
     /// Returns the time at which it is due, if that is fixed.

@@ -212,6 +212,9 @@ fn step<'t>(
     diagnostics.append(&mut nested);
     Step {
         line: source.place(at.start).line,
+        name: None,
+        patience: None,
+        is_awaited: false,
         at: text.as_ref().map_or(at, TomlString::span),
         trigger,
         calls,

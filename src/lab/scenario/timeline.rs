@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use super::expectation::OperationKind;
-use super::model::{ExpectationScope, Scenario};
+use super::model::{ExpectationScope, Step};
 use kvraft_types::NodeId;
 
 /// Client operation that was answered.
@@ -43,11 +43,10 @@ pub struct Timeline {
 
 impl Timeline {
     /// Creates the timeline of a run that starts now.
-    pub fn new(scenario: &Scenario) -> Timeline {
-        let steps = scenario.steps.iter().enumerate();
-        let momentary = steps.filter(|(_, step)| step.is_momentary()).map(|(index, _)| index);
+    pub fn new(steps: &[Step]) -> Timeline {
+        let momentary = (0..steps.len()).filter(|index| steps[*index].is_momentary());
         Timeline {
-            steps: vec![(None, None); scenario.steps.len()],
+            steps: vec![(None, None); steps.len()],
             momentary: momentary.collect(),
             ..Timeline::default()
         }

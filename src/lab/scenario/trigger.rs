@@ -25,6 +25,18 @@ pub enum Condition {
     Writes(u64),
     /// All faults of earlier steps have ended.
     FaultsOver,
+    Moment(Moment),
+}
+
+/// Event inside a node, at which a fault can be aimed. From a vote or an election on, `leader`
+/// means its winner, even if the winner is down or does not lead yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Moment {
+    /// A node has voted for another one, in a later term than that of the last leader.
+    Vote,
+    /// A node leads such a term.
+    NewLeader,
+    SnapshotInstall,
 }
 
 /// Start of a step.
@@ -61,6 +73,9 @@ impl std::fmt::Display for Condition {
             Condition::LeaderChanges => f.write_str("another leader"),
             Condition::Writes(count) => write!(f, "{count} more writes to be acknowledged"),
             Condition::FaultsOver => f.write_str("the faults of earlier steps to be over"),
+            Condition::Moment(Moment::Vote) => f.write_str("a vote"),
+            Condition::Moment(Moment::NewLeader) => f.write_str("an election"),
+            Condition::Moment(Moment::SnapshotInstall) => f.write_str("an installed snapshot"),
         }
     }
 }

@@ -9,7 +9,6 @@ use kvraft_chaos::{FaultSpec, NodeFault, NodeSelector};
 use kvraft_scenario::Step;
 use kvraft_scenario::action::StepAction;
 use kvraft_scenario::program::{CallCondition, ServiceFault, ServiceFaultKind};
-use kvraft_scenario::trigger::{Condition, Trigger};
 
 #[derive(Clone)]
 pub struct Plan {
@@ -228,10 +227,10 @@ impl fmt::Display for Fault {
 impl PlannedFault {
     fn to_step(&self) -> Step {
         Step {
-            trigger: Trigger { condition: Condition::Next, wait: whole_millis(self.start.wait) },
+            text: self.fault.to_string(),
             calls: self.start.calls.clone(),
             lasts: self.lasts.map(whole_millis),
-            ..Step::at(Duration::ZERO, self.fault.to_action(), self.fault.to_string())
+            ..Step::next(self.fault.to_action()).after(whole_millis(self.start.wait))
         }
     }
 }

@@ -40,11 +40,11 @@ use kvraft_supervisor::launch::{self, StartOptions};
 use kvraft_trial::experiment::cluster::RunningCluster;
 use kvraft_trial::experiment::{
     Experiment, ExperimentError, FaultLog, Faults, Frontend, Load, Observed, STAGE_LIMIT,
+    TimedMessage,
 };
 use kvraft_trial::program_link::ProgramLink;
 use kvraft_trial::scenario_faults::ScenarioFaults;
-use kvraft_trial::scenario_runner::TimedMessage;
-use kvraft_trial::{HistoryHandle, InjectedFault, LiveScenarioRunner};
+use kvraft_trial::{HistoryHandle, InjectedFault, StepRunner};
 use kvraft_types::Revision;
 
 /// Time without a call after which a run without faults shows its output.
@@ -116,11 +116,11 @@ pub async fn run(
     interrupt: impl AsyncFnMut(),
 ) -> Result<RunRecord, ExperimentError> {
     let scenario = &Arc::new(request.scenario.clone());
-    let cluster = RunningCluster::connect(&directory.supervisor_address(), None).await?;
+    let login = operator::login(directory);
+    let cluster = RunningCluster::connect(&directory.supervisor_address(), login.clone()).await?;
     let endpoints = cluster.status.nodes.iter().filter_map(|node| Some(node.grpc?.to_string()));
     let store = Client::with_tls(endpoints, Options::default(), cluster.credentials.tls.as_ref());
-    let login = operator::login(directory);
-    let store = store.map_err(Failure::failed)?.with_login(login.clone());
+    let store = store.map_err(Failure::failed)?.with_login(login);
     // The writes of an API server's start, and of the setup, are no part of the run.
     let first_revision = if application.uses_kubernetes {
         store_changes::next_revision(&store).await.map_err(io::Error::other)?
@@ -129,8 +129,7 @@ pub async fn run(
     };
     let supervisor = launch::connect(directory).await?;
     let clock = HistoryHandle::start(1, None);
-    let mut faults =
-        ScenarioFaults::start(scenario, &cluster.supervisor, true, login, &clock).await?;
+    let mut faults = ScenarioFaults::start(scenario, &cluster, true, &clock).await?;
     let services = Vec::from_iter(application.services.iter().map(|(name, _)| name.clone()));
     let paused_clients = paused_clients(scenario, &services);
     let missed_pauses = RefCell::default();
@@ -429,14 +428,14 @@ impl Load for ApplicationLoad<'_> {
 /// Returns the scenario's faults, and those that the program has injected into clients itself.
 fn fault_records(
     scenario: &Scenario,
-    runner: &LiveScenarioRunner,
+    runner: &StepRunner,
     began_millis: u64,
     of_clients: &[ClientFault],
 ) -> Vec<FaultRecord> {
     let micros = |nanos: u64| began_millis * 1000 + nanos / 1000;
     // A service's fault has no id, because the supervisor does not know it.
     let is_of_process = |fault: &InjectedFault| fault.id.is_none() || !fault.kinds.is_empty();
-    let of_processes = runner.injected_faults().into_iter().filter(is_of_process);
+    let of_processes = runner.injected_faults().iter().cloned().filter(is_of_process);
     let mut faults: Vec<_> = of_processes
         .map(|it| FaultRecord {
             is_of_service: it.id.is_none(),
@@ -452,9 +451,8 @@ fn fault_records(
     for (index, step) in scenario.steps.iter().enumerate() {
         let what = match step.action {
             StepAction::Admin(_) if index < next => step.text.clone(),
-            _ if index < next || step.text.is_empty() || step.action == StepAction::Heal => {
-                continue;
-            }
+            StepAction::Heal(_) => continue,
+            _ if index < next || step.text.is_empty() => continue,
             _ if index == next => format!("{} (never began: {why})", step.text),
             _ => format!("{} (never began)", step.text),
         };

@@ -95,7 +95,7 @@ pub fn fault_kinds(scenario: &Scenario) -> BTreeSet<String> {
             StepAction::ServiceFault(fault) => {
                 kinds.insert(PlannedKind::Service(fault.kind).name());
             }
-            StepAction::Nothing | StepAction::Heal => {}
+            StepAction::Nothing | StepAction::Heal(_) => {}
             // The step's text is a command of `kvctl chaos`, which begins with the fault's name.
             _ => kinds.extend(step.text.split_whitespace().next()),
         }

@@ -54,7 +54,7 @@ impl ShownRun {
             self.scenario.steps.iter().any(|step| match &step.action {
                 StepAction::ClientFault(it) => it.clients.iter().any(|it| it.client == **service),
                 StepAction::ServiceFault(it) => it.service == **service,
-                action => *action != StepAction::Heal,
+                action => !matches!(action, StepAction::Heal(_)),
             })
         })
     }

@@ -5,22 +5,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvraft_chaos::FaultId;
-use kvraft_scenario::action::AdminStep;
-use kvraft_scenario::{Finding, Scenario, StepScheduler, Timeline};
+use kvraft_scenario::{AdminAction, Finding, Interpreter, Observation, Scenario};
 use kvraft_types::{Instant, LogIndex, NodeId};
+
+/// Maximum lag of a member that follows closely: it has applied what was committed this long ago.
+pub(crate) const MAX_LAG: Duration = Duration::from_millis(200);
 
 /// Scenario in progress.
 #[derive(Debug)]
 pub struct SimScenarioRunner {
     pub(crate) scenario: Arc<Scenario>,
-    pub(crate) scheduler: StepScheduler,
-    pub(crate) timeline: Timeline,
+    pub(crate) interpreter: Interpreter,
     /// Time at which the cluster was ready and the scenario began.
     pub(crate) began: Option<Instant>,
-    /// Time of the latest step or end of a fault. The cluster may not be ready right after it.
-    pub(crate) touched: Instant,
     /// Number of faults started so far.
     pub(crate) faults: u64,
+    /// Number of nodes that steps have added.
+    pub(crate) joins: u64,
     /// Indexes of the stopped nodes.
     pub(crate) stopped: BTreeSet<usize>,
     /// Operators' steps that have begun and are not complete.
@@ -47,12 +48,11 @@ impl SimScenarioRunner {
     /// Prepares the run of a scenario.
     pub fn new(scenario: Arc<Scenario>) -> SimScenarioRunner {
         SimScenarioRunner {
-            scheduler: StepScheduler::default(),
-            timeline: Timeline::new(&scenario),
+            interpreter: interpreter(&scenario, Observation::default()),
             scenario,
             began: None,
-            touched: Instant::default(),
             faults: 0,
+            joins: 0,
             stopped: BTreeSet::new(),
             pending_steps: Vec::new(),
             restarts: Vec::new(),
@@ -66,10 +66,14 @@ impl SimScenarioRunner {
         }
     }
 
-    /// Records a change that may keep the cluster from being ready.
-    pub(crate) fn touch(&mut self, now: Instant, since_the_beginning: Duration) {
-        self.touched = now;
-        self.timeline.is_ready(since_the_beginning, false);
+    /// Begins the scenario, whose times count from `now`.
+    pub(crate) fn begin(&mut self, now: Instant, first: Observation) {
+        self.began = Some(now);
+        self.interpreter = interpreter(&self.scenario, first);
+    }
+
+    pub(crate) fn elapsed(&self, now: Instant) -> Duration {
+        self.began.map_or(Duration::ZERO, |began| now.since(began))
     }
 
     /// Returns the results of the expectations.
@@ -78,14 +82,16 @@ impl SimScenarioRunner {
     }
 }
 
-/// Step that may take several requests. Its selector was resolved when it began.
+fn interpreter(scenario: &Scenario, first: Observation) -> Interpreter {
+    Interpreter::new(&scenario.steps, scenario.name.clone(), first, MAX_LAG)
+}
+
+/// Step that may take several requests.
 #[derive(Clone, Debug)]
 pub struct PendingStep {
-    pub(crate) step: AdminStep,
-    /// Node that the step names or adds.
-    pub(crate) node: Option<NodeId>,
-    /// Leader when the step began.
-    pub(crate) leader: Option<NodeId>,
+    pub(crate) action: AdminAction,
+    /// Node that joins, if the step adds one.
+    pub(crate) joining: NodeId,
     /// Time of the next request.
     pub(crate) due: Instant,
 }

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use super::injected_fault::InjectedFault;
+use super::injected_fault::{InjectedFault, TimedRequest};
 use kvraft_chaos::catalog::Symptom;
 use kvraft_chaos::{ClockFault, Fault, FaultId, FaultSpec, NodeFault};
 use kvraft_control::{Cause, ClusterStatus, Event, EventKind, State};
@@ -137,21 +137,18 @@ impl Disturbances {
         }
     }
 
-    /// Returns the periods in which leases may have ended early. A stopped clock only delays them.
+    /// Returns the periods in which leases may have ended early.
     pub fn wrong_clocks(&self) -> impl Iterator<Item = Range<u64>> {
-        let shortens_leases = |it: &&TimedFault| match &it.fault.spec {
-            FaultSpec::Node { fault: NodeFault::Clock(ClockFault::Stop), .. } => false,
-            other => other.lets_clients_see(Symptom::ShortLeases),
-        };
-        self.faults.values().filter(shortens_leases).map(|it| widened(&it.period))
+        let faults = self.faults.values().filter(|timed| shortens_leases(&timed.fault.spec));
+        faults.map(|timed| widened(&timed.period))
     }
 
-    /// Returns the faults and actions that are not the run's `own`, up to `now`. `operated` has
-    /// further periods in which the run has acted as an operator.
+    /// Returns the faults and actions that are not the run's `own`, up to `now`. The run has
+    /// also made the `requests`.
     pub fn of_users(
         &self,
         own: &[InjectedFault],
-        operated: &[Range<u64>],
+        requests: &[TimedRequest],
         now: u64,
     ) -> Vec<InjectedFault> {
         let record = |kind: String, what: String, period: &Range<u64>| InjectedFault {
@@ -180,7 +177,7 @@ impl Disturbances {
                 });
             }
         }
-        for action in self.actions.iter().filter(|it| !self.is_explained(it, own, operated)) {
+        for action in self.actions.iter().filter(|it| !self.is_explained(it, own, requests)) {
             let command = action.kind.command();
             let what = format!("{command} {}", action.node);
             records.push(record(command.to_owned(), what, &action.period));
@@ -193,13 +190,14 @@ impl Disturbances {
         &self,
         action: &TimedAction,
         own: &[InjectedFault],
-        operated: &[Range<u64>],
+        requests: &[TimedRequest],
     ) -> bool {
-        let requests = own.iter().filter(|it| it.id.is_none() && it.kinds.is_empty());
-        let mut requests =
-            requests.map(|request| request.begun..request.ended).chain(operated.iter().cloned());
+        let own = own.iter().filter(|record| record.id.is_none() && record.kinds.is_empty());
+        let requests = requests.iter().filter(|request| request.action.acts_on_members());
+        let mut periods = (own.map(|record| record.begun..record.ended))
+            .chain(requests.map(|request| request.period.clone()));
         self.is_caused_by_fault(action)
-            || requests.any(|request| widened(&request).contains(&action.period.start))
+            || periods.any(|period| widened(&period).contains(&action.period.start))
     }
 
     pub fn is_caused_by_fault(&self, action: &TimedAction) -> bool {
@@ -209,6 +207,13 @@ impl Disturbances {
         };
         action.kind.lasts() && self.faults.values().any(explains)
     }
+}
+
+/// A stopped clock only delays the end of leases.
+pub(crate) fn shortens_leases(spec: &FaultSpec) -> bool {
+    let stops_clock =
+        matches!(spec, FaultSpec::Node { fault: NodeFault::Clock(ClockFault::Stop), .. });
+    !stops_clock && spec.lets_clients_see(Symptom::ShortLeases)
 }
 
 fn widened(period: &Range<u64>) -> Range<u64> {

@@ -1,8 +1,11 @@
-//! Record of a fault, for the statistics and the report.
+//! Records of a run's faults and requests, for the statistics and the report.
+
+use std::ops::Range;
 
 use serde::Serialize;
 
 use kvraft_chaos::{FaultId, FaultKind};
+use kvraft_scenario::AdminAction;
 
 /// Kind of fault that consists of several records: forgetful disks, and one kill or more.
 pub(crate) const POWER_CUT: &str = "power-cut";
@@ -27,6 +30,13 @@ pub struct InjectedFault {
     pub refused: Option<String>,
     /// True if a user has caused it, and not the run.
     pub is_users: bool,
+}
+
+/// Operator's request of a run, with its period in nanoseconds of the trial.
+#[derive(Clone, Debug)]
+pub struct TimedRequest {
+    pub action: AdminAction,
+    pub period: Range<u64>,
 }
 
 impl InjectedFault {

@@ -26,7 +26,7 @@
 //! - *A watch that receives nothing is never wrong.* In the end, the watches on every node must
 //!   therefore reach the last write ([`etcd_workloads`]).
 //! - *Faults outlive the process that injected them*, if that process is killed. Each fault
-//!   therefore carries its own end ([`nemesis`]).
+//!   therefore carries its own end ([`step_runner`]).
 //! - *A cluster that answers no request is never wrong.* After the last fault, it must therefore be
 //!   ready in time, every key must be readable through every node, and the replicas must be equal
 //!   ([`final_checks`]). It must serve every kind of request again ([`recorder`]). And each
@@ -40,7 +40,7 @@
 //! Start with [`experiment`], the pipeline that every command uses. A [`HistoryHandle`] is the
 //! clock and the recorder of a trial. A [`LoadGenerator`] runs a [`Workload`] and records it there,
 //! and a [`LeaderMonitor`] records the leaders and the disruptions of the nodes. A [`Trial`]
-//! combines these three. The faults come from a [`Nemesis`], a [`LiveScenarioRunner`] or a
+//! combines these three. A [`StepRunner`] runs the steps of a scenario, a [`nemesis`] or a
 //! [`drill`]. The result is a [`TrialRecording`], judged in a [`TrialResult`]. Clients with
 //! changing rights can run beside a trial ([`users`]). An etcd that somebody else runs needs
 //! special care ([`foreign_etcd`]), and any etcd has [`known_bugs`].
@@ -48,7 +48,6 @@
 //! Operations and faults are drawn from a seed, and the same seed gives the same ones. Their
 //! effects depend on the cluster and differ from run to run.
 
-pub mod admin_action;
 mod calm_periods;
 pub mod check;
 pub mod client;
@@ -96,8 +95,8 @@ pub mod report;
 pub mod run;
 pub mod scenario_faults;
 mod scenario_observation;
-pub mod scenario_runner;
 pub mod statistics;
+pub mod step_runner;
 pub mod summary;
 pub mod users;
 pub mod verdict;
@@ -113,11 +112,10 @@ pub use history_handle::HistoryHandle;
 pub use injected_fault::InjectedFault;
 pub use leader_monitor::{LeaderMonitor, Leadership};
 pub use load_generator::LoadGenerator;
-pub use nemesis::Nemesis;
 pub use node_endpoints::NodeEndpoints;
 pub use node_exits::NO_CRASH;
 pub use run::{Trial, TrialOptions};
-pub use scenario_runner::LiveScenarioRunner;
 pub use statistics::Statistics;
+pub use step_runner::StepRunner;
 pub use verdict::{TrialRecording, TrialResult, TrialVerdict};
 pub use workload::{Workload, WorkloadKind, WorkloadReads};

@@ -1,17 +1,20 @@
-//! Compaction, defragmentation and bursts through etcd's API, for the nemesis and for scenarios.
+//! Requests that go to the nodes themselves: compaction, defragmentation, bursts and forced
+//! snapshots.
 
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt;
 use futures::future::join_all;
+use tokio::time::timeout;
 
 use super::credentials::ClientCredentials;
 use super::etcd_workloads::groups::Compaction;
+use super::scenario_observation::leader_of;
 use kvraft_client::prefix_end;
 use kvraft_config::{ClusterConfig, ClusterDirectory};
-use kvraft_control::{ClusterStatus, ControlError};
+use kvraft_control::{ClusterStatus, ControlError, NodeClient, discard_log};
 use kvraft_etcd_client::{Client, Options, Reason, pb};
-use kvraft_net::login::Login;
 use kvraft_scenario::action::{AdminStep, StepAction};
 use kvraft_scenario::{Scenario, Step};
 use kvraft_supervisor::consent::Consent;
@@ -24,6 +27,10 @@ const BURST_ENTRIES: usize = 200;
 const BURST_KEYS_PER_ENTRY: usize = 6;
 const BURST_VALUE_BYTES: usize = 256;
 const BURST_PREFIX: &str = "verify/burst/";
+
+pub(crate) const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Size above which a run would spend most of its time on forced snapshots.
+const MAX_SNAPSHOT_BYTES: u64 = 256 << 20;
 
 /// Node to compact through, to defragment, or to send a burst to.
 pub struct Target {
@@ -45,9 +52,9 @@ impl Target {
     }
 
     /// Discards the history of all keys, except for the `keep` revisions before the node's last.
-    pub async fn compact(&self, keep: i64) -> Result<String, String> {
+    pub async fn compact(self, keep: u64) -> Result<String, String> {
         let status = self.client.status().await.map_err(|error| error.to_string())?;
-        let revision = (status.header.unwrap_or_default().revision - keep).max(1);
+        let revision = (status.header.unwrap_or_default().revision - keep.cast_signed()).max(1);
         match self.client.compact(pb::CompactionRequest { revision, physical: true }).await {
             Err(error) if !Reason::Compacted.caused(&error) => Err(error.to_string()),
             _ => Ok(format!("the history before revision {revision} is compacted")),
@@ -56,7 +63,7 @@ impl Target {
 
     /// Deletes the keys of the last burst, and writes them again with many requests at once. Waits
     /// for those until the timeout.
-    pub(crate) async fn burst(&self) {
+    pub(crate) async fn burst(self) -> Result<String, String> {
         let key = Bytes::from(BURST_PREFIX);
         let range_end = prefix_end(&key);
         let deletion =
@@ -71,9 +78,10 @@ impl Target {
             self.client.txn(pb::TxnRequest { success: puts.collect(), ..Default::default() })
         };
         let _ = tokio::join!(deletion, join_all((0..BURST_ENTRIES).map(write)));
+        Ok("done".to_owned())
     }
 
-    pub async fn defragment(&self) -> Result<String, String> {
+    pub async fn defragment(self) -> Result<String, String> {
         self.client.defragment().await.map_err(|error| error.to_string())?;
         Ok(format!("node {} is defragmented", self.node))
     }
@@ -116,39 +124,21 @@ pub fn check_allowed(
     Err(ControlError::Refused(format!("`{}` needs {needs}", step.text).into()))
 }
 
-#[derive(Clone, Copy)]
-pub(crate) enum Maintenance {
-    Compact,
-    Defragment,
-}
-
-/// Step of a scenario that these nodes carry out at the same time.
-pub(crate) struct MaintenanceTask {
-    pub kind: Maintenance,
-    pub nodes: Vec<NodeId>,
-}
-
-impl MaintenanceTask {
-    /// Returns the work, which describes its result.
-    pub fn prepare(
-        self,
-        status: &ClusterStatus,
-        login: Option<Login>,
-        timeout: Duration,
-    ) -> Result<impl Future<Output = String> + use<>, String> {
-        let credentials =
-            ClientCredentials::of(status, login).map_err(|error| error.to_string())?;
-        let target = |node: &NodeId| Target::new(*node, status, &credentials, timeout);
-        let targets: Vec<Target> = self.nodes.iter().map(target).collect::<Result<_, _>>()?;
-        Ok(async move {
-            let results = targets.iter().map(async |target| {
-                let result = match self.kind {
-                    Maintenance::Compact => target.compact(0).await,
-                    Maintenance::Defragment => target.defragment().await,
-                };
-                result.unwrap_or_else(|why| format!("not done: {why}"))
-            });
-            join_all(results).await.join("; ")
-        })
+/// Returns the work of making all nodes take a snapshot and discard the entries that it covers. Any
+/// node may lead when a follower returns. A failure does no harm.
+pub(crate) fn discard_logs(
+    status: &ClusterStatus,
+    limit: Duration,
+) -> Result<impl Future<Output = Result<String, String>> + use<>, String> {
+    if leader_of(status).is_none_or(|leader| leader.snapshot_bytes > MAX_SNAPSHOT_BYTES) {
+        return Err("there is no leader with a small snapshot".to_owned());
     }
+    let requests = status.nodes.iter().map(|node| {
+        let id = node.node;
+        let address = node.control.clone();
+        timeout(limit, async move {
+            discard_log(&NodeClient::connect(id, &address).await?, SNAPSHOT_TIMEOUT).await
+        })
+    });
+    Ok(join_all(requests).map(|_| Ok("done".to_owned())))
 }

@@ -12,18 +12,16 @@ use std::ops::Range;
 use std::time::Duration;
 
 use crate::disturbances::{ActionKind, Disturbances, TimedAction, TimedFault};
+use crate::injected_fault::TimedRequest;
 use kvraft_chaos::{FaultSpec, Flap, NodeFault, NodeSelector};
-use kvraft_scenario::Step;
 use kvraft_scenario::action::{AdminStep, StepAction};
+use kvraft_scenario::{AdminAction, Step};
 use kvraft_types::NodeId;
 
 const MILLISECOND: u64 = 1_000_000;
 
 /// Time that a transfer of the leadership gets before the next fault.
 const TRANSFER_NANOS: u64 = 200 * MILLISECOND;
-
-/// Operator's request that leaves no event, with its time in nanoseconds of the trial.
-pub type TimedRequest = (u64, AdminStep);
 
 /// All times are in nanoseconds of the trial.
 pub(crate) struct ReplaySteps<'a> {
@@ -54,18 +52,23 @@ impl ReplaySteps<'_> {
             steps.extend(self.fault_steps(&fault.resolved_spec(), fault.flap, period));
         }
         steps.extend(self.disturbances.actions.iter().flat_map(|action| self.action_steps(action)));
-        for (time, mut request) in self.requests.iter().cloned() {
-            if let AdminStep::Defragment { nodes } = &mut request {
-                *nodes = Vec::from_iter(nodes.iter().filter_map(|selector| match selector {
-                    NodeSelector::Node(node) => self.member(*node),
-                    role => Some(*role),
-                }));
-            }
-            steps.push(request_step(time, request));
-        }
+        steps.extend(self.requests.iter().filter_map(|request| self.eventless_step(request)));
         steps.retain(|step| step.start() < Some(Duration::from_nanos(self.end)));
         steps.sort_by_key(Step::start);
         steps
+    }
+
+    /// Returns the step for a request that leaves no event.
+    fn eventless_step(&self, TimedRequest { action, period }: &TimedRequest) -> Option<Step> {
+        let request = match action {
+            AdminAction::Compact { .. } => AdminStep::Compact,
+            AdminAction::Snapshot | AdminAction::DiscardLogs => AdminStep::Snapshot,
+            AdminAction::Defragment(nodes) => AdminStep::Defragment {
+                nodes: nodes.iter().filter_map(|node| self.member(*node)).collect(),
+            },
+            _ => return None,
+        };
+        Some(request_step(period.start, request))
     }
 
     /// Returns the scenario's ID of a node that was a member at the start.

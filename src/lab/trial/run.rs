@@ -265,7 +265,7 @@ impl Trial {
             history_handle.tell_model(Note::ClockFault { from: period.start, to });
         }
         let users_faults =
-            disturbances.of_users(&faults.injected, &faults.operated, history_handle.now());
+            disturbances.of_users(&faults.injected, &faults.requests, history_handle.now());
         exposure::review(&mut faults.injected, &disturbances);
         let disruptions = monitor.disruptions();
         let installed = disruptions.totals(&[]).snapshots_installed;

@@ -3,20 +3,19 @@
 use std::sync::Arc;
 
 use super::check::{TrialCheck, Unmet};
+use super::experiment::cluster::RunningCluster;
 use super::experiment::judgement::Judgement;
-use super::experiment::{End, ExperimentError, FaultLog, Faults};
+use super::experiment::{End, ExperimentError, FaultLog, Faults, TimedMessage};
 use super::final_checks::EQUAL_REPLICAS;
 use super::history_handle::HistoryHandle;
 use super::injected_fault::InjectedFault;
 use super::known_bugs::BugMatches;
-use super::scenario_observation::fault_owner;
-use super::scenario_runner::{LiveScenarioRunner, TimedMessage};
+use super::maintenance;
+use super::step_runner::{RunnerOptions, StepRunner};
 use super::verdict::TrialVerdict;
 use super::workload::{Workload, with_default};
 use kvraft_checker::judge::SubjectVerdict;
-use kvraft_config::Address;
 use kvraft_control::ControlError;
-use kvraft_net::login::Login;
 use kvraft_scenario::expectation::Expectation;
 use kvraft_scenario::{ExpectationResult, Scenario, Timeline, evaluate};
 use kvraft_text::units::short_duration;
@@ -24,7 +23,9 @@ use kvraft_text::units::short_duration;
 /// Scenario in progress.
 pub struct ScenarioFaults {
     scenario: Arc<Scenario>,
-    pub runner: LiveScenarioRunner,
+    pub runner: StepRunner,
+    /// True if the supervisor did not respond to the last poll.
+    is_silent: bool,
     /// All messages so far.
     pub messages: Vec<TimedMessage>,
     /// Set if the faults could not be healed.
@@ -35,14 +36,18 @@ impl ScenarioFaults {
     /// Starts the scenario. With `yes`, faults are allowed even on a protected cluster.
     pub async fn start(
         scenario: &Arc<Scenario>,
-        supervisor: &Address,
+        cluster: &RunningCluster,
         yes: bool,
-        login: Option<Login>,
         clock: &HistoryHandle,
     ) -> Result<ScenarioFaults, ControlError> {
+        maintenance::check_allowed(scenario, &cluster.status, yes)?;
+        let owner = fault_owner(scenario);
+        let options =
+            RunnerOptions { owner, yes, lasts: Some(scenario.lasts), ..Default::default() };
         Ok(ScenarioFaults {
             scenario: Arc::clone(scenario),
-            runner: LiveScenarioRunner::start(scenario, supervisor, yes, login, clock).await?,
+            runner: StepRunner::start(cluster, &scenario.steps, options, clock).await?,
+            is_silent: false,
             messages: Vec::new(),
             healing: None,
         })
@@ -50,7 +55,8 @@ impl ScenarioFaults {
 
     /// Evaluates the scenario's expectations, and adds them to the verdict.
     pub fn evaluate(self, mut judgement: Judgement, end: End) -> ScenarioResult {
-        let (mut timeline, never_began) = self.runner.timeline(judgement.record.history());
+        let never_began = self.runner.waits_for();
+        let mut timeline = self.runner.into_timeline(judgement.record.history());
         add_verdicts(&mut timeline, &judgement, &BugMatches::default());
         let strict = evaluate(&self.scenario, &timeline);
         add_verdicts(&mut timeline, &judgement, &judgement.known_bugs);
@@ -94,6 +100,10 @@ impl ScenarioFaults {
     }
 }
 
+fn fault_owner(scenario: &Scenario) -> String {
+    format!("scenario {}", scenario.name)
+}
+
 /// Returns a fault that the scenario's expectations do not allow for.
 fn users_fault(judgement: &Judgement) -> Option<&InjectedFault> {
     judgement.record.injected_faults.iter().find(|it| it.is_users)
@@ -120,22 +130,29 @@ fn add_verdicts(timeline: &mut Timeline, judgement: &Judgement, known: &BugMatch
 
 impl Faults for ScenarioFaults {
     async fn poll(&mut self) -> Result<Vec<TimedMessage>, ExperimentError> {
-        let messages = self.runner.poll().await;
+        let polled = self.runner.poll().await;
+        match (std::mem::replace(&mut self.is_silent, polled.is_err()), polled) {
+            (false, Err(error)) => {
+                self.runner.say(format!("the supervisor does not answer: {error}"))
+            }
+            (true, Ok(())) => self.runner.say("the supervisor answers again".to_owned()),
+            _ => {}
+        }
+        let messages = self.runner.take_messages();
         self.messages.extend_from_slice(&messages);
         Ok(messages)
     }
 
     fn is_over(&self) -> bool {
-        self.runner.is_over()
+        self.runner.elapsed() >= self.scenario.lasts
     }
 
     /// Also starts the nodes that were stopped.
     async fn heal(&mut self) {
-        let now = self.runner.elapsed();
-        match self.runner.end().await {
-            Ok(refusals) => self.messages.extend(refusals.into_iter().map(|why| (now, why))),
-            Err(error) => self.healing = Some(TrialCheck::new("healing", Err(Unmet::from(error)))),
+        if let Err(error) = self.runner.end().await {
+            self.healing = Some(TrialCheck::new("healing", Err(Unmet::from(error))));
         }
+        self.messages.extend(self.runner.take_messages());
     }
 
     /// A user's test that was stopped has no result.
@@ -149,11 +166,9 @@ impl Faults for ScenarioFaults {
     async fn log(&mut self) -> FaultLog {
         FaultLog {
             allowed: vec![fault_owner(&self.scenario)],
-            injected: self.runner.injected_faults(),
             healing: self.healing.clone(),
             unfired: self.runner.check_fired().await,
-            operated: self.runner.admin_tasks.periods(),
-            ..FaultLog::default()
+            ..self.runner.log()
         }
     }
 }

@@ -7,21 +7,29 @@ use super::injected_fault::InjectedFault;
 use kvraft_checker::history::{History, Outcome};
 use kvraft_control::{ClusterStatus, NodeStatus, State, SupervisorClient, named_clients};
 use kvraft_scenario::expectation::OperationKind;
-use kvraft_scenario::{Answered, Scenario};
+use kvraft_scenario::{Answered, Roles};
 use kvraft_types::NodeId;
 
-/// Maximum age of a node's status.
-const MAX_STATUS_AGE: Duration = Duration::from_millis(300);
-
 /// Returns true if there is a leader and every member follows it closely. That includes stopped
-/// members, for which the supervisor does not wait. `last_change` is the time of the latest step or
-/// end of a fault.
-pub(crate) fn is_ready(status: &ClusterStatus, now: Duration, last_change: Duration) -> bool {
+/// members, for which the supervisor does not wait.
+pub(crate) fn is_ready(status: &ClusterStatus) -> bool {
     let runs =
         |id: &NodeId| status.nodes.iter().any(|it| it.node == *id && it.state == State::Running);
     let leader = leader_of(status);
     let members = leader.into_iter().flat_map(|it| it.voters.iter().chain(&it.learners));
-    status.ready && now >= last_change + MAX_STATUS_AGE && members.copied().all(|id| runs(&id))
+    status.ready && members.copied().all(|id| runs(&id))
+}
+
+pub(crate) fn roles(status: &ClusterStatus) -> Roles {
+    let with_state = |state| {
+        status.nodes.iter().filter(|node| node.state == state).map(|node| node.node).collect()
+    };
+    Roles {
+        view: status.view(),
+        fault_model: status.fault_model(),
+        running: with_state(State::Running),
+        stopped: with_state(State::Stopped),
+    }
 }
 
 /// Returns the leader's status.
@@ -45,11 +53,6 @@ pub(crate) fn answered(history: &History, began: u64) -> Vec<Answered> {
         is_ok.then_some(Answered { calls, called, answered })
     });
     answered.collect()
-}
-
-/// Returns the name by which every status shows the scenario's faults.
-pub(crate) fn fault_owner(scenario: &Scenario) -> String {
-    format!("scenario {}", scenario.name)
 }
 
 /// Returns an undecided check if one of the `injected` faults never met its named client.

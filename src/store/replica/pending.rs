@@ -268,7 +268,16 @@ impl PendingRequest {
         trace: Option<TraceContext>,
     ) -> PendingRequest {
         let (deadline, stage) = (arrived + timeout, Stage::Waiting);
-        PendingRequest { origin, request, arrived, deadline, stage, held: None, revokes: None, trace }
+        PendingRequest {
+            origin,
+            request,
+            arrived,
+            deadline,
+            stage,
+            held: None,
+            revokes: None,
+            trace,
+        }
     }
 
     /// True if the request is traced.

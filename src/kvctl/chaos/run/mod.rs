@@ -278,9 +278,8 @@ async fn run_scenario(
     let scenario = Arc::new(scenario);
     let seed = command.seed.unwrap_or(scenario.seed);
     let output_files = OutputFiles::choose(&command.files, runs, seed)?;
-    let login = global.login.get()?;
     let supervisor = watchdog.directory.supervisor_address();
-    let cluster = RunningCluster::connect(&supervisor, login.clone()).await?;
+    let cluster = RunningCluster::connect(&supervisor, global.login.get()?).await?;
     let workload = scenario_faults::workload(&scenario);
     let options = TrialOptions {
         seed,
@@ -303,7 +302,7 @@ async fn run_scenario(
     maintenance::check_allowed(&scenario, &cluster.status, command.yes)?;
     let trial = Trial::start(&cluster, options).await?;
     let clock = trial.history_handle();
-    let faults = ScenarioFaults::start(&scenario, &supervisor, command.yes, login, clock).await?;
+    let faults = ScenarioFaults::start(&scenario, &cluster, command.yes, clock).await?;
     let command_line = format!("kvctl chaos run {}", scenario.name);
     let wording = Wording {
         command: &command_line,

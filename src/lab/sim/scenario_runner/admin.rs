@@ -1,20 +1,19 @@
 //! Operators' requests, which are repeated until they succeed.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::RESTART_DELAY;
+use super::{RESTART_DELAY, index_of};
 use crate::SimulatedCore;
 use crate::clients::NO_CLIENT;
-use crate::properties::{PropertyResult, PropertyViolation};
+use crate::properties::PropertyResult;
 use crate::scenario_state::{PendingStep, RollingRestart, SimScenarioRunner};
 use crate::schedule::{OperatorRequest, Target};
 use crate::simulation::{ScheduledEvent, Simulation};
-use kvraft_chaos::{Effects, NodeSelector, select_nodes};
+use kvraft_chaos::Effects;
 use kvraft_kv::{Command, Operation};
 use kvraft_protocol::Request;
-use kvraft_scenario::action::{AdminStep, StepAction};
-use kvraft_types::NodeId;
+use kvraft_scenario::AdminAction;
+use kvraft_types::{NodeId, Revision};
 
 /// Delay before an operator repeats a request.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
@@ -31,87 +30,70 @@ impl<C: SimulatedCore> Simulation<C> {
     pub(super) fn begin_admin_step(
         &mut self,
         runner: &mut SimScenarioRunner,
-        order: &AdminStep,
-    ) -> Result<Option<String>, PropertyViolation> {
-        let view = self.view();
-        let indexes = |whos: &[NodeSelector]| -> Result<Vec<usize>, String> {
-            let nodes = select_nodes(&view, whos, C::FAULT_MODEL)?;
-            Ok(nodes.into_iter().map(|id| (id.0 - 1) as usize).collect())
-        };
-        let one = |who: NodeSelector| -> Result<NodeId, String> {
-            let nodes = select_nodes(&view, &[who], C::FAULT_MODEL)?;
-            nodes.into_iter().next().ok_or_else(|| format!("no node matches `{who}`"))
-        };
-        let (leader, due) = (view.leader, self.now);
-        let pending = |node| PendingStep { step: order.clone(), node, leader, due };
-        let planned: Result<(), String> = match order {
-            AdminStep::Kill { nodes } => indexes(nodes).map(|indexes| {
-                indexes.into_iter().for_each(|index| self.kill_and_restart(runner, index))
-            }),
-            AdminStep::Restart { nodes } => indexes(nodes).map(|waiting| {
+        action: AdminAction,
+    ) -> PropertyResult {
+        match action {
+            AdminAction::Kill(nodes) => {
+                nodes.into_iter().for_each(|id| self.kill_and_restart(runner, index_of(id)));
+            }
+            AdminAction::Restart(nodes) => {
+                let waiting = nodes.into_iter().map(index_of).collect();
                 runner.restarts.push(RollingRestart { waiting, awaited: None });
                 self.advance_restarts(runner);
-            }),
-            AdminStep::Stop { nodes } => indexes(nodes).map(|indexes| {
-                for index in indexes {
+            }
+            AdminAction::Stop(nodes) => {
+                for index in nodes.into_iter().map(index_of) {
                     if runner.stopped.insert(index) {
                         self.nodes[index].held_down += 1;
                         self.crash(index, self.loss(index));
                         self.clear_pauses(runner, index);
                     }
                 }
-            }),
-            AdminStep::Start { nodes } => match indexes(nodes) {
-                Ok(indexes) => {
-                    for index in indexes {
-                        let by_faults =
-                            self.release_from_faults(runner, index, Effects::keeps_down);
-                        let by_hand = u32::from(runner.stopped.remove(&index));
-                        if by_faults + by_hand > 0 {
-                            self.nodes[index].held_down -= by_faults + by_hand;
-                            self.start(index)?;
-                        }
+            }
+            AdminAction::Start(nodes) => {
+                for index in nodes.into_iter().map(index_of) {
+                    let by_faults = self.release_from_faults(runner, index, Effects::keeps_down);
+                    let by_hand = u32::from(runner.stopped.remove(&index));
+                    if by_faults + by_hand > 0 {
+                        self.nodes[index].held_down -= by_faults + by_hand;
+                        self.start(index)?;
                     }
-                    Ok(())
                 }
-                Err(why) => Err(why),
-            },
-            AdminStep::Transfer { to } => {
-                to.map(one).transpose().map(|to| runner.pending_steps.push(pending(to)))
             }
-            AdminStep::Add { .. } => {
-                let node = NodeId(runner.scenario.nodes + runner.joins_begun() + 1);
-                runner.pending_steps.push(pending(Some(node)));
-                Ok(())
+            AdminAction::Transfer { .. }
+            | AdminAction::Add { .. }
+            | AdminAction::Promote(_)
+            | AdminAction::Remove(_) => {
+                runner.joins += u64::from(matches!(action, AdminAction::Add { .. }));
+                let joining = NodeId(runner.scenario.nodes + runner.joins);
+                runner.pending_steps.push(PendingStep { action, joining, due: self.now });
             }
-            AdminStep::Promote { node } | AdminStep::Remove { node } => {
-                one(*node).map(|node| runner.pending_steps.push(pending(Some(node))))
+            AdminAction::Snapshot | AdminAction::DiscardLogs => {
+                self.take_snapshots(self.view().all)?;
             }
-            AdminStep::Snapshot => Ok(self.take_snapshots(view.all)?),
             // A node of kvraft defragments by taking a snapshot.
-            AdminStep::Defragment { nodes } => match select_nodes(&view, nodes, C::FAULT_MODEL) {
-                Ok(nodes) => Ok(self.take_snapshots(nodes)?),
-                Err(why) => Err(why),
-            },
-            AdminStep::Compact => Ok(self.compact()?),
-        };
-        Ok(planned.err())
+            AdminAction::Defragment(nodes) => self.take_snapshots(nodes)?,
+            AdminAction::Compact { node, keep } => self.compact(index_of(node), keep)?,
+            // `unsupported_steps` reports these.
+            AdminAction::Burst(_) | AdminAction::ExtraVoter { .. } => {}
+        }
+        Ok(())
     }
 
-    fn take_snapshots(&mut self, nodes: BTreeSet<NodeId>) -> PropertyResult {
+    fn take_snapshots(&mut self, nodes: impl IntoIterator<Item = NodeId>) -> PropertyResult {
         let snapshot = |id| OperatorRequest::Snapshot { target: Target::Node(id) };
         nodes.into_iter().try_for_each(|id| self.send_admin_request(snapshot(id)))
     }
 
-    /// Asks the leader once to discard the history before its last revision.
-    fn compact(&mut self) -> PropertyResult {
-        let leader = self.leader();
-        let state = self.nodes[leader].replica.as_ref().and_then(|replica| replica.state());
-        let Some(revision) = state.map(|state| state.revision()) else { return Ok(()) };
+    /// Asks a node once to discard the history before its last `keep` revisions.
+    fn compact(&mut self, index: usize, keep: u64) -> PropertyResult {
+        let state = self.nodes[index].replica.as_ref().and_then(|replica| replica.state());
+        let Some(last) = state.map(|state| state.revision()) else { return Ok(()) };
+        let revision = Revision(last.0.saturating_sub(keep));
         let command =
             Command { session: None, operation: Operation::Compact { revision } }.encode();
         let ticket = self.clients.next_request_id(NO_CLIENT);
-        self.ask(leader, ticket, Request::Write { command }, RETRY_INTERVAL).map(drop)
+        self.ask(index, ticket, Request::Write { command }, RETRY_INTERVAL).map(drop)
     }
 
     /// Ends the process of a node, which the supervisor starts again.
@@ -172,34 +154,22 @@ impl<C: SimulatedCore> Simulation<C> {
             None => Next::Wait,
         };
         let unless = |is_done: bool, request| if is_done { Next::Done } else { Next::Ask(request) };
-        match (&pending.step, pending.node) {
-            (AdminStep::Transfer { .. }, to) => {
+        let is_member = |node| members.members().contains(&node);
+        match pending.action {
+            AdminAction::Transfer { from, to } => {
                 let leader = self.leading();
-                let is_done = if to.is_some() { leader == to } else { leader != pending.leader };
+                let is_done = if to.is_some() { leader == to } else { leader != from };
                 unless(is_done, OperatorRequest::Transfer { to: to.map(Target::Node) })
             }
-            (AdminStep::Add { .. }, Some(node)) if !members.members().contains(&node) => {
+            AdminAction::Add { .. } if !is_member(pending.joining) => {
                 Next::Ask(OperatorRequest::AddLearner)
             }
-            (AdminStep::Add { learner: false } | AdminStep::Promote { .. }, Some(node)) => {
-                promote(node)
-            }
-            (AdminStep::Remove { .. }, Some(node)) => {
-                let is_gone = !members.members().contains(&node);
-                unless(is_gone, OperatorRequest::Remove { target: Target::Node(node) })
+            AdminAction::Add { learner: false } => promote(pending.joining),
+            AdminAction::Promote(node) => promote(node),
+            AdminAction::Remove(node) => {
+                unless(!is_member(node), OperatorRequest::Remove { target: Target::Node(node) })
             }
             _ => Next::Done,
         }
-    }
-}
-
-impl SimScenarioRunner {
-    /// Returns the number of joins that have begun.
-    fn joins_begun(&self) -> u64 {
-        let adds = self.scenario.steps.iter().zip(&self.timeline.steps);
-        let begun = adds.filter(|(step, (begun, _))| {
-            begun.is_some() && matches!(step.action, StepAction::Admin(AdminStep::Add { .. }))
-        });
-        begun.count() as u64
     }
 }

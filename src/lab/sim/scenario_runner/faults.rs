@@ -9,7 +9,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::{RESTART_DELAY, millis};
+use super::{RESTART_DELAY, index_of, millis};
 use crate::SimulatedCore;
 use crate::effects::Effect;
 use crate::properties::{PropertyResult, PropertyViolation};
@@ -20,7 +20,7 @@ use kvraft_chaos::catalog::Symptom;
 use kvraft_chaos::link::Policy;
 use kvraft_chaos::{Effects, Fault, FaultId, FaultSpec, FaultTable, Injection};
 use kvraft_scenario::action::StepAction;
-use kvraft_scenario::{Diagnostic, Scenario, Step};
+use kvraft_scenario::{AdminAction, Diagnostic, Scenario, Step};
 use kvraft_storage::DiskFaultPolicy;
 use kvraft_types::{Instant, NodeId};
 
@@ -50,6 +50,9 @@ pub fn unsupported_reason(step: &Step) -> Option<&'static str> {
         _ if step.needs_program() => Some("it runs no program of yours"),
         StepAction::Fault(FaultSpec::Node { fault, .. }) => unsupported_effect(&fault.effects()),
         StepAction::ClientFault(_) => Some("it has no named clients"),
+        StepAction::Resolved(AdminAction::Burst(_) | AdminAction::ExtraVoter { .. }) => {
+            Some("the seed decides about its bursts and its further voters")
+        }
         _ => None,
     }
 }
@@ -82,10 +85,6 @@ fn unsupported_effect(effects: &Effects) -> Option<&'static str> {
 
 /// Predicate that selects faults of a node by their effects.
 type FaultFilter = fn(&Effects) -> bool;
-
-fn index_of(id: NodeId) -> usize {
-    (id.0 - 1) as usize
-}
 
 impl<C: SimulatedCore> Simulation<C> {
     fn table(&self, of: usize) -> FaultTable {
@@ -120,12 +119,8 @@ impl<C: SimulatedCore> Simulation<C> {
         &mut self,
         runner: &mut SimScenarioRunner,
         index: usize,
-        step: &Step,
-        spec: &FaultSpec,
+        injection: Injection,
     ) -> Result<Option<String>, PropertyViolation> {
-        let mut injection = Injection::new(spec.clone(), runner.scenario.name.clone());
-        injection.flap = step.flap;
-        injection.duration_millis = step.lasts.map(|lasts| lasts.as_millis() as u64);
         let (id, view) = (FaultId(runner.faults), self.view());
         let fault = match injection.start(id, &view, C::FAULT_MODEL, millis(self.now)) {
             Ok(fault) => fault,
@@ -188,18 +183,13 @@ impl<C: SimulatedCore> Simulation<C> {
         self.clock_changed(index);
     }
 
-    /// Ends the faults whose time is over, and switches flapping faults on and off. Returns true if
-    /// any fault ended.
-    pub(super) fn end_faults(
-        &mut self,
-        runner: &mut SimScenarioRunner,
-        at: Duration,
-    ) -> Result<bool, PropertyViolation> {
+    /// Ends the faults whose time is over, and switches flapping faults on and off.
+    pub(super) fn end_faults(&mut self, runner: &mut SimScenarioRunner) -> PropertyResult {
         let now = millis(self.now);
-        let before = self.injected.len();
         while let Some(over) = self.injected.iter().position(|(_, fault)| fault.is_over(now)) {
             let (step, fault) = self.injected.remove(over);
-            runner.timeline.ended(step, at);
+            runner.interpreter.fault_ended(step, runner.elapsed(self.now));
+            runner.interpreter.unsettle();
             self.end_on_nodes(runner, &fault)?;
             self.apply_injected(runner);
         }
@@ -210,7 +200,7 @@ impl<C: SimulatedCore> Simulation<C> {
         if restarted || runner.changes_at.is_some_and(|change| change <= now) {
             self.apply_injected(runner);
         }
-        Ok(self.injected.len() < before)
+        Ok(())
     }
 
     /// Releases a node from the faults that pause it or keep it down, because an operator starts,
@@ -222,7 +212,6 @@ impl<C: SimulatedCore> Simulation<C> {
         is: FaultFilter,
     ) -> u32 {
         let id = self.nodes[index].id;
-        let at = runner.began.map_or(Duration::ZERO, |began| self.now.since(began));
         let mut count = 0;
         while let Some(position) =
             self.injected.iter().position(|(_, fault)| is(&fault.effects_on(id)))
@@ -232,7 +221,7 @@ impl<C: SimulatedCore> Simulation<C> {
             nodes.remove(&id);
             if nodes.is_empty() {
                 let (step, _) = self.injected.remove(position);
-                runner.timeline.ended(step, at);
+                runner.interpreter.fault_ended(step, runner.elapsed(self.now));
             }
         }
         count
@@ -308,11 +297,15 @@ impl<C: SimulatedCore> Simulation<C> {
         Ok(())
     }
 
-    pub(super) fn heal_injected(&mut self, runner: &mut SimScenarioRunner) -> PropertyResult {
-        for (step, fault) in std::mem::take(&mut self.injected) {
-            if let Some(began) = runner.began {
-                runner.timeline.ended(step, self.now.since(began));
-            }
+    /// Ends the faults of all steps except the `kept` ones.
+    pub(super) fn heal_injected(
+        &mut self,
+        runner: &mut SimScenarioRunner,
+        kept: &BTreeSet<usize>,
+    ) -> PropertyResult {
+        let healed = self.injected.extract_if(.., |(step, _)| !kept.contains(step));
+        for (step, fault) in Vec::from_iter(healed) {
+            runner.interpreter.fault_ended(step, runner.elapsed(self.now));
             self.end_on_nodes(runner, &fault)?;
         }
         self.apply_injected(runner);

@@ -1,4 +1,4 @@
-//! Runs a scenario in the simulator.
+//! The simulated back end of the [interpreter](kvraft_scenario::interpreter).
 //!
 //! The faults are those of [`chaos`](kvraft_chaos), and the links receive them in the same
 //! tables as in real nodes. Operators' requests are repeated until they succeed. The scenario
@@ -12,24 +12,25 @@ mod admin;
 pub mod faults;
 mod verdict;
 
-use std::sync::Arc;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::SimulatedCore;
 use super::properties::{PropertyResult, PropertyViolation};
-use super::scenario_state::SimScenarioRunner;
+use super::scenario_state::{MAX_LAG, SimScenarioRunner};
 use super::simulation::{ScheduledEvent, Simulation};
 use kvraft_chaos::ClusterView;
-use kvraft_scenario::action::StepAction;
-use kvraft_scenario::{ClusterObservation, Step, StepScheduler};
+use kvraft_scenario::{Command, Observation, Roles};
 use kvraft_types::{Instant, LogIndex, NodeId};
 
 /// Interval between two observations of the cluster.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Time that the supervisor takes to restart a node.
 const RESTART_DELAY: Duration = Duration::from_millis(100);
-/// Maximum lag of a member that follows closely: it has applied what was committed this long ago.
-const MAX_LAG: Duration = Duration::from_millis(200);
+
+fn index_of(id: NodeId) -> usize {
+    (id.0 - 1) as usize
+}
 
 fn millis(now: Instant) -> u64 {
     now.0.as_millis() as u64
@@ -62,47 +63,43 @@ impl<C: SimulatedCore> Simulation<C> {
     }
 
     fn advance_scenario(&mut self, runner: &mut SimScenarioRunner) -> PropertyResult {
-        let ready = self.is_ready(runner);
-        let mut observation = ClusterObservation {
-            now: Duration::ZERO,
-            ready,
+        let members = &self.members.1;
+        let observation = Observation {
+            now: runner.elapsed(self.now),
+            is_ready: self.is_ready(runner),
+            leader: self.leading(),
+            voters: members.outgoing.is_empty().then_some(members.voters.len() as u64),
             elections: self.elected.len() as u64,
             writes: self.clients.acknowledged,
-            faults: self.injected.len(),
+            requests: runner.pending_steps.len() + runner.restarts.len(),
         };
-        let Some(began) = runner.began else {
-            if ready {
-                runner.began = Some(self.now);
-                runner.scheduler = StepScheduler::new(&observation);
-                runner.timeline.leads(Duration::ZERO, self.leading());
-                self.story.record(self.now, || {
-                    format!("— the scenario begins: {}", runner.scenario.name)
-                });
+        if runner.began.is_none() {
+            if observation.is_ready {
+                runner.begin(self.now, observation);
+                let name = &runner.scenario.name;
+                self.story.record(self.now, || format!("— the scenario begins: {name}"));
             }
             return Ok(());
-        };
-        observation.now = self.now.since(began);
-        runner.timeline.is_ready(observation.now, ready);
-        runner.timeline.leads(observation.now, self.leading());
-        if self.members.1.outgoing.is_empty() {
-            runner.timeline.has_voters(observation.now, self.members.1.voters.len() as u64);
         }
-        if self.end_faults(runner, observation.now)? {
-            runner.touch(self.now, observation.now);
-        }
+        runner.interpreter.observe(observation);
+        self.end_faults(runner)?;
         self.advance_periodic_faults(runner)?;
         self.retry_pending_steps(runner)?;
         self.advance_restarts(runner);
-        let scenario = Arc::clone(&runner.scenario);
-        if let Some(index) = runner.scheduler.due(&scenario, &observation) {
-            match self.begin_step(runner, index, &scenario.steps[index])? {
-                None => {
-                    runner.touch(self.now, observation.now);
-                    runner.timeline.begun(index, observation.now);
-                    runner.scheduler.begun(&observation);
-                }
-                Some(why) => runner.scheduler.refused(why),
-            }
+        let Some((index, step)) = runner.interpreter.due() else { return Ok(()) };
+        if step.is_live_only {
+            self.story.record(self.now, || format!("— left out: {}", step.text));
+            runner.interpreter.begun();
+            runner.interpreter.fault_ended(index, observation.now);
+            return Ok(());
+        }
+        let refusal = match runner.interpreter.command(&step, &self.roles()) {
+            Ok(command) => self.perform(runner, index, &step.text, command)?,
+            Err(why) => Some(why),
+        };
+        match refusal {
+            None => runner.interpreter.begun(),
+            Some(why) => _ = runner.interpreter.refused(why),
         }
         Ok(())
     }
@@ -119,10 +116,7 @@ impl<C: SimulatedCore> Simulation<C> {
             runner.commit_samples =
                 (self.now, self.properties.committed(), runner.commit_samples.1);
         }
-        if runner.began.is_some() && self.now < runner.touched + MAX_LAG {
-            return false;
-        }
-        let follows = |id: &NodeId| self.follows_closely(runner, (id.0 - 1) as usize);
+        let follows = |id: &NodeId| self.follows_closely(runner, index_of(*id));
         self.members.0 > LogIndex(0) && self.members.1.members().iter().all(follows)
     }
 
@@ -145,38 +139,37 @@ impl<C: SimulatedCore> Simulation<C> {
         }
     }
 
-    /// Begins a step, or returns the reason why it cannot begin yet.
-    fn begin_step(
+    fn roles(&self) -> Roles {
+        let running = self.nodes.iter().filter(|node| node.replica.is_some() && node.paused == 0);
+        let stopped = self.nodes.iter().filter(|node| node.held_down > 0);
+        Roles {
+            view: self.view(),
+            fault_model: C::FAULT_MODEL,
+            running: running.map(|node| node.id).collect(),
+            stopped: stopped.map(|node| node.id).collect(),
+        }
+    }
+
+    /// Carries out the command of a step, or returns the reason why it cannot begin yet.
+    fn perform(
         &mut self,
         runner: &mut SimScenarioRunner,
         index: usize,
-        step: &Step,
+        text: &str,
+        command: Command,
     ) -> Result<Option<String>, PropertyViolation> {
-        if step.is_live_only {
-            self.story.record(self.now, || format!("— left out: {}", step.text));
-            runner.timeline.ended(index, self.now.since(runner.began.unwrap_or_default()));
-            return Ok(None);
-        }
-        let node = |id: NodeId| &self.nodes[(id.0 - 1) as usize];
-        let is_running = |id| node(id).replica.is_some() && node(id).paused == 0;
-        let is_stopped = |id| node(id).held_down > 0;
-        let action = match step.action.with_follower(&self.view(), is_running, is_stopped) {
-            Ok(action) => action,
-            Err(why) => return Ok(Some(why.to_string())),
-        };
-        match &action {
+        match command {
             // `unsupported_steps` reports these.
-            StepAction::ClientFault(_) | StepAction::ServiceFault(_) => {}
-            StepAction::Nothing => {}
-            StepAction::Heal => {
+            Command::ClientFault(_) | Command::ServiceFault(_) => {}
+            Command::Nothing => {}
+            Command::Heal { kept } => {
                 self.story.record(self.now, || "— all faults are healed".to_owned());
-                self.heal_injected(runner)?;
+                self.heal_injected(runner, &kept)?;
             }
-            StepAction::Fault(spec) => return self.inject(runner, index, step, spec),
-            StepAction::Admin(request) => {
-                let done = self.begin_admin_step(runner, request);
-                self.story.record(self.now, || format!("— {}", step.text));
-                return done;
+            Command::Fault(injection) => return self.inject(runner, index, injection),
+            Command::Admin(action) => {
+                self.begin_admin_step(runner, action)?;
+                self.story.record(self.now, || format!("— {text}"));
             }
         }
         Ok(None)
@@ -185,10 +178,10 @@ impl<C: SimulatedCore> Simulation<C> {
     /// Ends everything that the scenario started, before the liveness check.
     pub fn end_the_scenario(&mut self) -> PropertyResult {
         let Some(mut runner) = self.stage.take() else { return Ok(()) };
-        runner.timeline.lasted = self.schedule.duration;
+        runner.interpreter.timeline.lasted = self.schedule.duration;
         runner.pending_steps.clear();
         runner.restarts.clear();
-        let healed = self.heal_injected(&mut runner);
+        let healed = self.heal_injected(&mut runner, &BTreeSet::new());
         for index in std::mem::take(&mut runner.stopped) {
             self.nodes[index].held_down -= 1;
         }

@@ -18,7 +18,7 @@ impl<C: SimulatedCore> Simulation<C> {
             let calls = if *write { OperationKind::Writes } else { OperationKind::Reads };
             Some(Answered { calls, called: since(called)?, answered: since(answered)? })
         });
-        let timeline = &mut runner.timeline;
+        let timeline = &mut runner.interpreter.timeline;
         timeline.answered = answered.collect();
         let elections = self.elected.iter().filter_map(|(at, id)| Some((since(at)?, *id)));
         timeline.elections = elections.filter(|(at, _)| *at <= timeline.lasted).collect();
@@ -35,8 +35,8 @@ impl<C: SimulatedCore> Simulation<C> {
 
 /// Reports a step that never began, or the first expectation that did not hold.
 fn verdict(runner: &SimScenarioRunner) -> PropertyResult {
-    let SimScenarioRunner { scenario, scheduler: director, findings, .. } = runner;
-    if let Some((step, why)) = director.waits_for(scenario) {
+    let SimScenarioRunner { scenario, interpreter, findings, .. } = runner;
+    if let Some((step, why)) = interpreter.waits_for() {
         let step = &scenario.steps[step];
         let (file, line) = (&scenario.file, step.line);
         return expectation::unmet(format!("{file}:{line}: this step never began: {why}"));

@@ -29,14 +29,14 @@ use serde::Serialize;
 use tokio::time::Instant;
 
 use self::exercise::Exercise;
-use self::hidden_fault::{FAULT_OWNER, HiddenFault};
+use self::hidden_fault::{FAULT_OWNER, HiddenFault, draw_step};
 use self::operator_actions::OperatorAction;
-use super::experiment::{End, ExperimentError, FaultLog, Faults};
+use super::experiment::cluster::RunningCluster;
+use super::experiment::{End, ExperimentError, FaultLog, Faults, TimedMessage};
 use super::healing::check_healing;
 use super::history_handle::HistoryHandle;
 use super::injected_fault::InjectedFault;
-use super::nemesis::heal_all_of;
-use super::scenario_runner::TimedMessage;
+use super::step_runner::{RunnerOptions, StepRunner, heal_where};
 use super::workload::Workload;
 use kvraft_config::Address;
 use kvraft_control::{ControlError, SupervisorClient};
@@ -46,7 +46,7 @@ use kvraft_supervisor::launch::{self, Until};
 use kvraft_text::units::short_duration;
 use kvraft_types::Random;
 
-/// Time limit for the cluster to become ready before a drill.
+/// Time limit for the cluster to become ready before a drill, and for its fault to begin.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Time by which the fault may outlast the drill's time limit. It then ends by itself, if nothing
 /// else has ended it.
@@ -83,7 +83,7 @@ impl Notice {
 /// Drill in progress.
 pub struct Drill {
     options: DrillOptions,
-    clock: HistoryHandle,
+    runner: StepRunner,
     random: Random,
     /// Time at which the fault begins.
     due: Instant,
@@ -145,44 +145,63 @@ fn draw_start(seed: u64, within: Duration) -> (Instant, Random) {
 
 impl Drill {
     /// Draws the time of the fault, which a later poll injects.
-    pub fn new(options: DrillOptions, clock: &HistoryHandle) -> Drill {
+    pub async fn start(
+        cluster: &RunningCluster,
+        options: DrillOptions,
+        clock: &HistoryHandle,
+    ) -> Result<Drill, ControlError> {
         let (due, random) = draw_start(options.seed, options.within);
-        Drill {
+        let owner = FAULT_OWNER.to_owned();
+        let runner =
+            RunnerOptions { owner, yes: options.yes, is_blind: true, ..Default::default() };
+        Ok(Drill {
             options,
-            clock: clock.clone(),
+            runner: StepRunner::start(cluster, &[], runner, clock).await?,
             random,
             due,
             fault: None,
             notice: Notice::default(),
             is_repaired: false,
             ended: None,
-        }
-    }
-
-    pub fn has_begun(&self) -> bool {
-        self.fault.is_some()
+        })
     }
 
     /// Injects the fault if it is due. After that, watches the operator.
-    pub async fn advance(&mut self) -> Result<(), Failure> {
+    async fn advance(&mut self) -> Result<(), Failure> {
         if let Some(fault) = &mut self.fault {
             // The next call tries again.
-            self.is_repaired = fault.poll().await.unwrap_or(false);
+            self.is_repaired = fault.poll(&self.options.supervisor).await.unwrap_or(false);
             if !fault.actions.is_empty() {
                 self.notice.give();
             }
         } else if Instant::now() >= self.due {
-            let DrillOptions { supervisor, exercise, timeout, yes, .. } = &self.options;
-            let duration = *timeout + MARGIN;
-            let fault = HiddenFault::inject(supervisor, exercise, duration, *yes, &mut self.random);
-            self.fault = Some(fault.await?);
-            self.notice.0.take();
+            self.inject().await?;
+        }
+        Ok(())
+    }
+
+    async fn inject(&mut self) -> Result<(), Failure> {
+        let DrillOptions { exercise, timeout, .. } = self.options;
+        match self.runner.poll().await {
+            Err(error) if self.due.elapsed() > TIMEOUT => return Err(error.into()),
+            // The next call tries again.
+            Err(_) => {}
+            Ok(()) if let Some(refusal) = self.runner.refusal.take() => return Err(refusal.into()),
+            Ok(()) if let Some(fault) = self.runner.last_fault() => {
+                self.fault = Some(HiddenFault::new(fault.clone(), exercise.remedy));
+                self.notice.0.take();
+            }
+            Ok(()) => {
+                let status = self.runner.status();
+                let step = draw_step(exercise, timeout + MARGIN, status, &mut self.random)?;
+                self.runner.continue_with(vec![step]);
+            }
         }
         Ok(())
     }
 
     /// Returns the score and the fault of a drill that has ended, if the fault ever began.
-    pub fn results(&self) -> Option<(Score, InjectedFault)> {
+    fn results(&self) -> Option<(Score, InjectedFault)> {
         let HiddenFault { fault, begun, actions, .. } = self.fault.as_ref()?;
         let took = self.ended? - *begun;
         let Exercise { name, what, lesson, .. } = self.options.exercise;
@@ -196,17 +215,8 @@ impl Drill {
             deeds: actions.clone(),
             needless: actions.iter().filter(|action| !action.helped).count(),
         };
-        let begun_nanos = self.clock.elapsed().saturating_sub(begun.elapsed()).as_nanos() as u64;
-        let injected_fault = InjectedFault {
-            kind: (*name).to_owned(),
-            kinds: fault.spec.kinds(),
-            what: score.fault.clone(),
-            id: Some(fault.id),
-            begun: begun_nanos,
-            ended: begun_nanos + took.as_nanos() as u64,
-            refused: None,
-            is_users: false,
-        };
+        let mut injected_fault = self.runner.injected_faults().first()?.clone();
+        injected_fault.ended = injected_fault.begun + took.as_nanos() as u64;
         Some((score, injected_fault))
     }
 }
@@ -237,11 +247,11 @@ impl Faults for Drill {
         // Enter must not count as noticing once the drill is over.
         self.notice = Notice(Rc::new(Cell::new(self.notice.0.get())));
         // The fault may have ended already. If it cannot be healed, it ends by itself.
-        let _ = cancel(&self.options.supervisor).await;
+        let _ = self.runner.end().await;
     }
 
     fn check_end(&self, end: End) -> Result<(), ExperimentError> {
-        if self.has_begun() { Ok(()) } else { Err(early_end(end)) }
+        if self.fault.is_some() { Ok(()) } else { Err(early_end(end)) }
     }
 
     async fn log(&mut self) -> FaultLog {
@@ -261,7 +271,8 @@ fn early_end(end: End) -> ExperimentError {
 
 /// Ends the faults of all drills, if there are any.
 pub async fn cancel(supervisor: &Address) -> Result<(), ControlError> {
-    heal_all_of(supervisor, FAULT_OWNER).await
+    let client = SupervisorClient::connect(supervisor).await?;
+    heal_where(&client, |fault| fault.by == FAULT_OWNER).await
 }
 
 /// Checks that the cluster is healthy, as a drill requires.

@@ -34,7 +34,7 @@ pub mod watchdog;
 use tokio::sync::watch;
 
 pub use parts::{
-    End, Event, ExperimentError, FaultLog, Faults, Frontend, Load, STAGE_LIMIT, Stage,
+    End, Event, ExperimentError, FaultLog, Faults, Frontend, Load, STAGE_LIMIT, Stage, TimedMessage,
 };
 use watchdog::SupervisorWatchdog;
 

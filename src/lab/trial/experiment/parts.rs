@@ -2,13 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::ops::Range;
 use std::time::Duration;
 
 use crate::check::TrialCheck;
-use crate::injected_fault::InjectedFault;
+use crate::injected_fault::{InjectedFault, TimedRequest};
 use crate::leader_monitor::Leadership;
-use crate::scenario_runner::TimedMessage;
 use kvraft_control::ControlError;
 use kvraft_failure::Failure;
 use kvraft_supervisor::launch::LaunchError;
@@ -16,6 +14,9 @@ use kvraft_text::units::short_duration;
 
 /// Usual time limit of a [`Stage`]: more than two of the supervisor's slowest requests.
 pub const STAGE_LIMIT: Duration = Duration::from_secs(180);
+
+/// Message for the user, with the time since the start.
+pub type TimedMessage = (Duration, String);
 
 /// Place at which an experiment waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -113,9 +114,7 @@ pub struct FaultLog {
     /// Kinds that the run left out, although the user did not exclude them.
     pub omitted: Vec<crate::exposure::Untested>,
     pub injected: Vec<InjectedFault>,
-    /// Further periods in which the run has acted on nodes or members as an operator would.
-    pub operated: Vec<Range<u64>>,
-    pub requests: Vec<crate::replay_steps::TimedRequest>,
+    pub requests: Vec<TimedRequest>,
     /// Leaders that the source of the faults has seen.
     pub leaders: Vec<Leadership>,
     /// Whether they were healed, if the results are to say so.

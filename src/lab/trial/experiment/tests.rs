@@ -5,7 +5,6 @@ use std::future::pending;
 use std::time::Duration;
 
 use super::*;
-use crate::scenario_runner::TimedMessage;
 
 /// Workload, faults and frontend in one.
 #[derive(Default)]

@@ -7,50 +7,28 @@
 
 use std::time::Duration;
 
-use super::admin_faults::{AdminFaultKind, PlannedAdminFault};
+use super::admin_kinds::AdminFaultKind;
 use super::pace::Pace;
 use super::sequences::{KINDS, SEQUENCES, Sequence};
 use kvraft_chaos::FaultSpec;
 use kvraft_chaos::catalog::RandomFault;
 use kvraft_config::Timings;
+use kvraft_scenario::action::StepAction;
+use kvraft_scenario::trigger::Condition;
+use kvraft_scenario::{AdminAction, Step};
 use kvraft_types::{NodeId, Random};
 
-/// Planned fault.
-#[derive(Clone, Debug, PartialEq)]
-pub struct PlannedFault {
-    /// Name of its source.
-    pub kind: &'static str,
-    pub spec: FaultSpec,
-    /// Delay after the start of the round.
-    pub after: Duration,
-    pub lasts: Duration,
-}
-
-/// Faults that belong together, with the pause before them.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Round {
-    pub calm: Duration,
-    pub faults: Vec<PlannedFault>,
-}
-
-#[derive(Clone, Debug)]
-pub(super) struct PlannedSequence {
-    pub sequence: &'static Sequence,
-    pub seed: u64,
-    /// Names of the kinds that it may inject.
-    pub allowed: Vec<&'static str>,
-    pub may_burst: bool,
-}
+/// Step with its delay after the start of its round.
+type TimedStep = (Duration, Step);
 
 /// Endless sequence of rounds.
 #[derive(Clone, Debug)]
 pub struct NemesisPlan {
-    random: Random,
+    pub(super) random: Random,
     kinds: Vec<&'static RandomFault>,
     /// Kinds that have not had their turn yet, the next one last.
     due_kinds: Vec<&'static RandomFault>,
-    sequences: Vec<&'static Sequence>,
-    may_burst: bool,
+    pub(super) sequences: Vec<&'static Sequence>,
     admin_kinds: Vec<AdminFaultKind>,
     is_first_round: bool,
     nodes: Vec<NodeId>,
@@ -70,6 +48,15 @@ const COMPACT_PROBABILITY: f64 = 0.5;
 /// Upper limit for the past revisions that a compaction keeps. Every other one keeps none.
 const MAX_KEPT_REVISIONS: u64 = 100;
 
+// Times with default timings.
+/// Time for which a refused fault is retried. For example, a fault that targets the leader is
+/// refused while there is none.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time limit for a compaction or a defragmentation.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+/// Time limit for adding or removing a voter.
+const MEMBER_TIMEOUT: Duration = Duration::from_secs(30);
+
 impl NemesisPlan {
     /// Plans faults of the kinds in `fault_kinds`, except those that need more nodes.
     pub fn new(seed: u64, fault_kinds: &[&'static RandomFault], nodes: &[NodeId]) -> NemesisPlan {
@@ -84,7 +71,6 @@ impl NemesisPlan {
             kinds: fault_kinds,
             due_kinds: Vec::new(),
             sequences: Vec::new(),
-            may_burst: false,
             admin_kinds: Vec::new(),
             is_first_round: true,
             nodes: nodes.to_vec(),
@@ -93,25 +79,18 @@ impl NemesisPlan {
     }
 
     /// Adds the sequences that the kinds and the number of nodes allow.
-    pub(crate) fn with_sequences(self, may_burst: bool) -> NemesisPlan {
-        let is_allowed = |name: &&str| self.kinds.iter().any(|kind| kind.name == *name);
-        let fits =
-            |it: &&Sequence| it.min_nodes <= self.nodes.len() && it.needs.iter().all(is_allowed);
-        NemesisPlan { sequences: SEQUENCES.iter().filter(fits).collect(), may_burst, ..self }
+    pub(crate) fn with_sequences(self) -> NemesisPlan {
+        let fits = |sequence: &&Sequence| {
+            sequence.min_nodes <= self.nodes.len()
+                && sequence.needs.iter().all(|name| self.has(name))
+        };
+        NemesisPlan { sequences: SEQUENCES.iter().filter(fits).collect(), ..self }
     }
 
-    /// Returns the sequences in turn, without end. Their number does not change the rounds.
-    pub(super) fn sequences(&self) -> impl Iterator<Item = PlannedSequence> + use<> {
-        let mut random = Random::from_seed(self.random.clone().bits());
-        let mut allowed = Vec::from_iter(self.kinds.iter().map(|kind| kind.name));
-        allowed.extend(self.admin_kinds.iter().map(|kind| kind.name()));
-        let may_burst = self.may_burst;
-        self.sequences.clone().into_iter().cycle().map(move |sequence| PlannedSequence {
-            sequence,
-            seed: random.bits(),
-            allowed: allowed.clone(),
-            may_burst,
-        })
+    /// Returns true if the plan has the kind of fault with this name.
+    pub(super) fn has(&self, name: &str) -> bool {
+        self.kinds.iter().any(|kind| kind.name == name)
+            || self.admin_kinds.iter().any(|kind| kind.name() == name)
     }
 
     fn next_kind(&mut self) -> &'static RandomFault {
@@ -135,66 +114,82 @@ impl NemesisPlan {
         NemesisPlan { admin_kinds, ..self }
     }
 
-    /// Returns the next round with the operators' requests that accompany it.
-    pub(super) fn next_with_admin(&mut self) -> Option<(Round, Vec<PlannedAdminFault>)> {
-        let round = match self.next() {
-            Some(round) => round,
-            None if self.admin_kinds.is_empty() => return None,
-            None => Round { calm: self.random.duration(self.pace.pause()), faults: Vec::new() },
-        };
-        let span = round.faults.first().map_or(round.calm, |fault| fault.lasts);
+    /// Returns the steps of the next round. The last one waits until the round is over.
+    pub(super) fn next_round(&mut self) -> Vec<Step> {
+        let calm = self.random.duration(self.pace.pause());
+        let mut timed = if self.kinds.is_empty() { Vec::new() } else { self.fault(Duration::ZERO) };
+        let span = timed.first().and_then(|(_, step)| step.lasts).unwrap_or(calm);
+        if !timed.is_empty() && self.random.chance(OVERLAP_PROBABILITY) {
+            let after = whole_millis(self.random.duration(Duration::ZERO..span));
+            timed.extend(self.fault(after));
+        }
+        timed.extend(self.requests(span));
+        timed.sort_by_key(|(after, _)| *after);
+        let mut steps = vec![Step::next(StepAction::Nothing).after(calm)];
+        let mut previous = Duration::ZERO;
+        for (after, step) in timed {
+            steps.push(step.after(after - std::mem::replace(&mut previous, after)));
+        }
+        steps.push(Step { is_awaited: true, ..Step::awaiting(Condition::FaultsOver, None) });
+        steps
+    }
+
+    /// Draws the operators' requests that accompany the first `span` of a round.
+    fn requests(&mut self, span: Duration) -> Vec<TimedStep> {
         let share = 1.0 / (self.kinds.len() + self.admin_kinds.len()) as f64;
         // With sequences between them, a run has only few rounds.
         let is_due = std::mem::take(&mut self.is_first_round) && !self.sequences.is_empty();
-        let random = &mut self.random;
-        let admin_faults = self.admin_kinds.iter().filter_map(|&kind| {
+        let mut requests = Vec::new();
+        for kind in self.admin_kinds.clone() {
             let least = if kind == AdminFaultKind::Compact { COMPACT_PROBABILITY } else { 0.0 };
-            (random.chance(share.max(least)) || is_due).then(|| PlannedAdminFault {
-                kind,
-                after: random.duration(Duration::ZERO..span),
-                node: self.nodes[random.below(self.nodes.len() as u64) as usize],
-                keep: if random.chance(0.5) { 0 } else { random.below(MAX_KEPT_REVISIONS) as i64 },
-                lasts: random.duration(self.pace.short()),
-                leads: random.chance(0.5),
-            })
-        });
-        Some((round, admin_faults.collect()))
+            if self.random.chance(share.max(least)) || is_due {
+                requests.push((self.random.duration(Duration::ZERO..span), self.request(kind)));
+            }
+        }
+        requests
+    }
+
+    fn request(&mut self, kind: AdminFaultKind) -> Step {
+        let random = &mut self.random;
+        let node = self.nodes[random.below(self.nodes.len() as u64) as usize];
+        let keep = if random.chance(0.5) { 0 } else { random.below(MAX_KEPT_REVISIONS) };
+        let stays = random.duration(self.pace.short());
+        let leads = random.chance(0.5);
+        let (action, timeout) = match kind {
+            AdminFaultKind::Compact => (AdminAction::Compact { node, keep }, REQUEST_TIMEOUT),
+            AdminFaultKind::Defrag => (AdminAction::Defragment(vec![node]), REQUEST_TIMEOUT),
+            AdminFaultKind::Member => (AdminAction::ExtraVoter { leads, stays }, MEMBER_TIMEOUT),
+        };
+        self.step(kind.name(), StepAction::Resolved(action), self.pace.timeout(timeout))
     }
 
     /// Draws a fault, preceded by the other fault that its kind requires, if any.
-    fn fault(&mut self, after: Duration) -> Vec<PlannedFault> {
-        let fault_kind = self.next_kind();
-        let spec = fault_kind.draw(&mut self.random, &self.nodes);
+    fn fault(&mut self, after: Duration) -> Vec<TimedStep> {
+        let kind = self.next_kind();
+        let spec = kind.draw(&mut self.random, &self.nodes);
         let lasts =
             if self.random.chance(LONG_PROBABILITY) { self.pace.long() } else { self.pace.short() };
         let lasts = whole_millis(self.random.duration(lasts));
-        let fault = PlannedFault { kind: fault_kind.name, spec, after, lasts };
-        if fault_kind.prerequisite.is_none() {
-            return vec![fault];
+        let mut faults: Vec<(Duration, FaultSpec, Duration)> = Vec::new();
+        let mut lead = Duration::ZERO;
+        if kind.prerequisite.is_some() {
+            lead = whole_millis(self.random.duration(PREREQUISITE_LEAD));
+            let prerequisite = kind.draw_prerequisite(&mut self.random);
+            faults.extend(prerequisite.map(|spec| (after, spec, lead + lasts)));
         }
-        let lead = whole_millis(self.random.duration(PREREQUISITE_LEAD));
-        let prerequisite = fault_kind.draw_prerequisite(&mut self.random);
-        let prerequisite =
-            prerequisite.map(|spec| PlannedFault { spec, lasts: lead + lasts, ..fault.clone() });
-        prerequisite.into_iter().chain([PlannedFault { after: after + lead, ..fault }]).collect()
+        faults.push((after + lead, spec, lasts));
+        let to_step =
+            |(after, spec, lasts)| (after, self.step(kind.name, StepAction::Fault(spec), lasts));
+        faults.into_iter().map(to_step).collect()
     }
-}
 
-impl Iterator for NemesisPlan {
-    type Item = Round;
-
-    /// Returns `None` if there are no kinds of fault.
-    fn next(&mut self) -> Option<Round> {
-        if self.kinds.is_empty() {
-            return None;
+    fn step(&self, name: &str, action: StepAction, lasts: Duration) -> Step {
+        Step {
+            name: Some(name.to_owned()),
+            lasts: Some(lasts),
+            patience: Some(self.pace.timeout(RETRY_TIMEOUT)),
+            ..Step::next(action)
         }
-        let calm = self.random.duration(self.pace.pause());
-        let mut faults = self.fault(Duration::ZERO);
-        if self.random.chance(OVERLAP_PROBABILITY) {
-            let after = whole_millis(self.random.duration(Duration::ZERO..faults[0].lasts));
-            faults.extend(self.fault(after));
-        }
-        Some(Round { calm, faults })
     }
 }
 
@@ -220,31 +215,32 @@ mod tests {
         NemesisPlan::new(seed, &fault_kinds, &(1..=nodes).map(NodeId).collect::<Vec<_>>())
     }
 
+    fn rounds(mut plan: NemesisPlan, count: usize) -> Vec<Vec<Step>> {
+        (0..count).map(|_| plan.next_round()).collect()
+    }
+
+    fn names(rounds: Vec<Vec<Step>>) -> BTreeSet<String> {
+        rounds.into_iter().flatten().filter_map(|step| step.name).collect()
+    }
+
     #[test]
     fn a_seed_gives_the_same_faults() {
-        let rounds = |seed| plan(seed, 5).take(200).collect::<Vec<_>>();
-        assert_eq!(rounds(7), rounds(7));
-        assert_ne!(rounds(7), rounds(8));
-        let seen: BTreeSet<&str> = plan(7, 5)
-            .take(random_faults().count())
-            .flat_map(|it| it.faults)
-            .map(|it| it.kind)
-            .collect();
-        assert_eq!(seen.len(), random_faults().count(), "every kind has its turn");
+        assert_eq!(rounds(plan(7, 5), 200), rounds(plan(7, 5), 200));
+        assert_ne!(rounds(plan(7, 5), 200), rounds(plan(8, 5), 200));
+        let kinds = random_faults().count();
+        assert_eq!(names(rounds(plan(7, 5), kinds)).len(), kinds, "every kind has its turn");
     }
 
     #[test]
     fn five_minutes_contain_at_least_two_hundred_faults() {
         for seed in 0..20 {
             let mut time = Duration::ZERO;
+            let mut end = Duration::ZERO;
             let mut faults = 0;
-            for round in plan(seed, 5) {
-                let ends = round.faults.iter().map(|fault| fault.after + fault.lasts);
-                time += round.calm + ends.max().unwrap_or_default();
-                faults += round.faults.len();
-                if time > Duration::from_secs(300) {
-                    break;
-                }
+            for step in rounds(plan(seed, 5), 1_000).into_iter().flatten() {
+                time = if step.is_awaited { end } else { time + step.trigger.wait };
+                end = end.max(time + step.lasts.unwrap_or_default());
+                faults += u32::from(step.name.is_some() && time < Duration::from_secs(300));
             }
             // The surplus is a reserve for the time that the injections take.
             assert!(faults >= 240, "seed {seed}: {faults}");
@@ -260,8 +256,12 @@ mod tests {
                 ..Timings::default()
             };
             let longer_than = |time| {
-                let faults = plan(1, 5).with_timings(&timings).flat_map(|round| round.faults);
-                faults.take(1_000).filter(|fault| fault.lasts > time).count()
+                let steps = rounds(plan(1, 5).with_timings(&timings), 1_000).into_iter().flatten();
+                steps
+                    .filter_map(|step| step.lasts)
+                    .take(1_000)
+                    .filter(|lasts| *lasts > time)
+                    .count()
             };
             let election = Duration::from_millis(millis) * slow;
             assert!(longer_than(election) > 900, "{timings:?}");
@@ -272,10 +272,10 @@ mod tests {
     #[test]
     fn every_admin_kind_occurs_and_at_most_once_in_a_round() {
         for plan in [plan(1, 3), NemesisPlan::new(1, &[], &[NodeId(1)])] {
-            let mut plan = plan.with_admin_kinds(&AdminFaultKind::ALL.repeat(2));
-            let rounds: Vec<_> = (0..200).map(|_| plan.next_with_admin().unwrap().1).collect();
+            let rounds = rounds(plan.with_admin_kinds(&AdminFaultKind::ALL.repeat(2)), 200);
             for kind in AdminFaultKind::ALL {
-                let counts = rounds.iter().map(|it| it.iter().filter(|it| it.kind == kind).count());
+                let is_of_kind = |step: &&Step| step.name.as_deref() == Some(kind.name());
+                let counts = rounds.iter().map(|round| round.iter().filter(is_of_kind).count());
                 assert_eq!(counts.max(), Some(1), "{kind:?}");
             }
         }
@@ -283,9 +283,8 @@ mod tests {
 
     #[test]
     fn a_plan_uses_only_allowed_kinds_that_fit_the_cluster() {
-        let kinds: BTreeSet<&str> =
-            plan(1, 3).take(300).flat_map(|round| round.faults).map(|fault| fault.kind).collect();
+        let kinds = names(rounds(plan(1, 3), 300));
         assert!(!kinds.contains("rings") && kinds.contains("bridge"), "{kinds:?}");
-        assert_eq!(NemesisPlan::new(1, &[], &[NodeId(1)]).next(), None);
+        assert!(names(rounds(NemesisPlan::new(1, &[], &[NodeId(1)]), 9)).is_empty());
     }
 }

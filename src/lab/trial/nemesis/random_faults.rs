@@ -2,24 +2,34 @@
 
 use std::time::Duration;
 
-use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
 
-use super::admin_faults::AdminFaultKind;
+use super::admin_kinds::AdminFaultKind;
+use super::forced_snapshots::ForcedSnapshots;
 use super::plan::NemesisPlan;
-use super::{Nemesis, forced_snapshots, sequences};
+use super::sequences::{self, Voters};
+use super::source::{Nemesis, Permissions};
 use crate::etcd_workloads::groups::Compaction;
 use crate::experiment::cluster::{RunningCluster, cluster_config};
-use crate::experiment::{ExperimentError, FaultLog, Faults};
+use crate::experiment::{ExperimentError, FaultLog, Faults, TimedMessage};
 use crate::exposure::Untested;
 use crate::healing::check_healing;
 use crate::history_handle::HistoryHandle;
-use crate::scenario_runner::TimedMessage;
+use crate::maintenance::SNAPSHOT_TIMEOUT;
+use crate::step_runner::{RunnerOptions, StepRunner};
 use crate::wording::counted;
 use kvraft_chaos::catalog::RandomFault;
 use kvraft_config::Address;
+use kvraft_control::{ClusterStatus, ControlError, State};
+use kvraft_scenario::AdminAction;
 use kvraft_types::Random;
 
 const OMISSION_PROBABILITY: f64 = 0.3;
+
+/// Time for which one poll runs steps. A sequence cannot wait for an experiment's next poll.
+const POLL_TIME: Duration = Duration::from_millis(50);
+const STEP_INTERVAL: Duration = Duration::from_millis(5);
+const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Kinds of faults that a nemesis may inject.
 #[derive(Default)]
@@ -80,45 +90,82 @@ pub struct RandomFaultOptions {
 
 /// Random faults in progress.
 pub struct RandomFaults {
-    pub nemesis: Nemesis,
+    nemesis: Nemesis,
+    runner: StepRunner,
     options: RandomFaultOptions,
     supervisor: Address,
     clock: HistoryHandle,
-    forced_snapshots: JoinSet<()>,
+    forced_snapshots: Option<ForcedSnapshots>,
 }
 
 impl RandomFaults {
-    /// Starts the nemesis. Must run on a `LocalSet`.
-    pub fn start(
+    /// Must run on a `LocalSet`.
+    pub async fn start(
         cluster: &RunningCluster,
         options: RandomFaultOptions,
         clock: &HistoryHandle,
-    ) -> RandomFaults {
+    ) -> Result<RandomFaults, ControlError> {
         let RandomFaultOptions { seed, ref selection, yes, .. } = options;
         let members: Vec<_> = cluster.nodes.iter().map(|endpoints| endpoints.node).collect();
         let config = cluster_config(&cluster.status);
-        let mut forced_snapshots = JoinSet::new();
         let is_allowed = yes || config.as_ref().is_some_and(|config| !config.protected);
         let mut plan = NemesisPlan::new(seed, &selection.kinds, &members)
             .with_timings(&config.map(|config| config.timings).unwrap_or_default())
             .with_admin_kinds(&selection.admin_kinds);
         if is_allowed && selection.is_aimed && cluster.can_aim_faults() {
-            plan = plan.with_sequences(selection.owns_cluster);
+            plan = plan.with_sequences();
         }
-        let supervisor = cluster.supervisor.clone();
+        let may_burst = selection.owns_cluster;
+        let may_discard_logs =
+            is_allowed && !selection.kinds.is_empty() && cluster.can_force_snapshots();
         let owner = format!("verify, seed {seed}");
-        let credentials = cluster.credentials.clone();
-        let nemesis = Nemesis::start(plan, &supervisor, owner, yes, clock, credentials);
-        if is_allowed && !selection.kinds.is_empty() && cluster.can_force_snapshots() {
-            forced_snapshots.spawn_local(forced_snapshots::run(nemesis.shared.clone()));
+        let runner =
+            RunnerOptions { owner, yes, look_interval: LOOK_INTERVAL, ..Default::default() };
+        Ok(RandomFaults {
+            nemesis: Nemesis::new(plan, Permissions { may_burst, may_discard_logs }),
+            runner: StepRunner::start(cluster, &[], runner, clock).await?,
+            options,
+            supervisor: cluster.supervisor.clone(),
+            clock: clock.clone(),
+            forced_snapshots: may_discard_logs.then(ForcedSnapshots::default),
+        })
+    }
+
+    async fn advance(&mut self) -> Result<(), ControlError> {
+        self.runner.poll().await?;
+        let now = self.runner.elapsed();
+        if self.runner.is_idle() {
+            let voters = voters(self.runner.status());
+            let steps = self.nemesis.next_steps(now, self.clock.progress().writes, voters);
+            self.runner.continue_with(steps);
         }
-        RandomFaults { nemesis, options, supervisor, clock: clock.clone(), forced_snapshots }
+        if let Some(snapshots) = &mut self.forced_snapshots
+            && snapshots.is_due(now, self.runner.status())
+        {
+            self.runner.begin_request(AdminAction::DiscardLogs, None, SNAPSHOT_TIMEOUT)?;
+        }
+        Ok(())
     }
 }
 
+/// Returns `None` if there is no leader, or if a node is about to return.
+fn voters(status: &ClusterStatus) -> Option<Voters> {
+    let leader = status.leader?;
+    let runs = |id| status.node(id).is_some_and(|node| node.state == State::Running);
+    let followers = status.view().voters.into_iter().filter(|id| *id != leader && runs(*id));
+    let is_starting = status.nodes.iter().any(|node| node.state == State::Starting);
+    (!is_starting).then(|| Voters { leader, followers: followers.collect() })
+}
+
 impl Faults for RandomFaults {
-    /// The nemesis acts in a task of its own.
     async fn poll(&mut self) -> Result<Vec<TimedMessage>, ExperimentError> {
+        let end = Instant::now() + POLL_TIME;
+        // After a failure, the next poll tries again. The watchdog replaces a lost supervisor.
+        while Instant::now() < end && !self.is_over() && self.advance().await.is_ok() {
+            sleep(STEP_INTERVAL).await;
+        }
+        // The line of progress shows the faults.
+        self.runner.take_messages();
         Ok(Vec::new())
     }
 
@@ -127,30 +174,31 @@ impl Faults for RandomFaults {
     }
 
     fn summary(&self) -> Option<String> {
-        let (count, active) = self.nemesis.in_force();
+        let now = self.clock.now();
+        let requests = self.runner.named_requests();
+        let all = self.runner.injected_faults().iter().chain(&requests);
+        let begun = all.filter(|fault| fault.refused.is_none());
+        let active = begun.clone().filter(|fault| fault.ended >= now);
+        let active = Vec::from_iter(active.map(|fault| &*fault.what)).join(" and ");
         let separator = if active.is_empty() { "" } else { ", now " };
-        Some(format!("{}{separator}{}", counted(count as u64, "fault"), active.join(" and ")))
+        Some(format!("{}{separator}{active}", counted(begun.count() as u64, "fault")))
     }
 
     async fn heal(&mut self) {
-        self.forced_snapshots.abort_all();
         // `log` tries again, and reports a failure.
-        let _ = self.nemesis.stop().await;
+        let _ = self.runner.end().await;
     }
 
     async fn log(&mut self) -> FaultLog {
-        let healed = self.nemesis.stop().await;
+        let healed = self.runner.end().await;
         let Selection { kinds, admin_kinds, .. } = &self.options.selection;
         let kinds = kinds.iter().map(|kind| (kind.name, kind.min_nodes));
         FaultLog {
             allowed: self.options.selection.names(),
             requested: kinds.chain(admin_kinds.iter().map(|kind| (kind.name(), 1))).collect(),
             omitted: self.options.selection.omitted.clone(),
-            injected: self.nemesis.injected_faults(),
-            requests: self.nemesis.shared.requests.take(),
-            leaders: self.nemesis.shared.leaders.take(),
             healing: Some(check_healing(healed, &self.supervisor).await),
-            ..FaultLog::default()
+            ..self.runner.log()
         }
     }
 }

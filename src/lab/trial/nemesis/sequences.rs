@@ -3,18 +3,23 @@
 //! A random fault rarely falls between an acknowledgement and its sync, or between a vote and the
 //! first entry of the new term. A sequence first widens such a gap with slow disks or links, then
 //! waits for the [`Moment`], and only then injects the fault that tests the promise. A correct
-//! store survives every sequence, whatever its timing. [`aim`](super::aim) performs the steps.
+//! store survives every sequence, whatever its timing.
 
 use std::ops::Range;
 use std::time::Duration;
 
-use self::Step::{
-    Await, Burst, Compact, Heal, HealEarlier, Inject, Snapshot, SnapshotDuringBurst, Wait,
+use super::sequence_steps::{
+    REQUEST_TIMEOUT, await_moment, await_writes, between, burst, compact, cut_power,
+    forgetful_disks, forgetful_disks_of, heal, heal_earlier, inject, isolate_last_leader,
+    links_from, on, partition, select, snapshot, wait,
 };
+use crate::maintenance::SNAPSHOT_TIMEOUT;
 use kvraft_chaos::catalog::{Corruption, Damage};
 use kvraft_chaos::link::Policy;
-use kvraft_chaos::{ClockFault, FaultSpec, LinkSelector, Links, NodeFault, NodeSelector};
+use kvraft_chaos::{ClockFault, FaultSpec, Links, NodeFault, NodeSelector};
 use kvraft_config::DiskFaultPolicy;
+use kvraft_scenario::Step;
+use kvraft_scenario::trigger::Moment;
 use kvraft_types::{NodeId, Random};
 
 /// Time in which the reader of each node sends a few reads, even at a low rate.
@@ -25,42 +30,6 @@ const LONG_SYNC_MILLIS: Range<u64> = 600..800;
 const STALLED_SYNC_MILLIS: Range<u64> = 5_000..6_000;
 /// Delays of a disk or a link with which most writes still meet their clients' timeouts.
 const SHORT_DELAY_MILLIS: Range<u64> = 40..100;
-const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// Event for which a sequence waits.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Moment {
-    /// Clients have had writes acknowledged since the previous step.
-    Acknowledgement,
-    /// A node has voted for another one, in a later term than that of the last leader. From then
-    /// on, the candidate counts as the last leader.
-    Vote,
-    /// A node leads such a term.
-    NewLeader,
-    /// A node has installed a snapshot since the sequence began.
-    SnapshotInstall,
-}
-
-#[derive(Clone, Debug, PartialEq)]
-pub(super) enum Step {
-    /// Injects a fault if `--faults` has this name. `leader` is the last leader that the
-    /// sequence has seen.
-    Inject(&'static str, FaultSpec),
-    Await(Moment),
-    Wait(Duration),
-    /// Makes all nodes take a snapshot, and waits at most this long for them.
-    Snapshot(Duration),
-    /// Sends many writes to the last leader, if the run owns its cluster.
-    Burst,
-    /// Makes all nodes take a snapshot, while a burst moves their logs on to further segments.
-    SnapshotDuringBurst,
-    /// Discards the past revisions, if `--faults` has `compact`.
-    Compact,
-    /// Ends all faults except the last one.
-    HealEarlier,
-    /// Ends the faults with this name. The end of the sequence ends all.
-    Heal(&'static str),
-}
 
 /// Running voters at the start of a sequence.
 pub(super) struct Voters {
@@ -138,21 +107,21 @@ pub(super) static SEQUENCES: &[Sequence] = &[
 fn leave_leader_in_minority(voters: &Voters, _: &mut Random) -> Vec<Step> {
     let (dispensable, _) = voters.split_followers();
     vec![
-        Inject("clock", on(&[voters.leader], NodeFault::Clock(ClockFault::Stop))),
+        inject("clock", on(&[voters.leader], NodeFault::Clock(ClockFault::Stop))),
         partition(&[&[voters.leader], &dispensable[1..]].concat()),
-        Burst,
-        Await(Moment::NewLeader),
-        Await(Moment::Acknowledgement),
-        Wait(READING_TIME),
+        burst(voters.leader),
+        await_moment(Moment::NewLeader),
+        await_writes(),
+        wait(READING_TIME),
     ]
 }
 
 /// A leader that wakes up must not answer the requests that have waited for it.
 fn pause_leader(voters: &Voters, _: &mut Random) -> Vec<Step> {
     vec![
-        Inject("pause", on(&[voters.leader], NodeFault::Pause)),
-        Await(Moment::NewLeader),
-        Await(Moment::Acknowledgement),
+        inject("pause", on(&[voters.leader], NodeFault::Pause)),
+        await_moment(Moment::NewLeader),
+        await_writes(),
     ]
 }
 
@@ -160,9 +129,9 @@ fn pause_leader(voters: &Voters, _: &mut Random) -> Vec<Step> {
 fn leave_stale_log(voters: &Voters) -> Vec<Step> {
     vec![
         partition(&[voters.leader]),
-        Burst,
-        Await(Moment::NewLeader),
-        Await(Moment::Acknowledgement),
+        burst(voters.leader),
+        await_moment(Moment::NewLeader),
+        await_writes(),
     ]
 }
 
@@ -170,16 +139,16 @@ fn leave_stale_log(voters: &Voters) -> Vec<Step> {
 fn pause_spare_followers(voters: &Voters) -> Vec<Step> {
     let (dispensable, _) = voters.split_followers();
     let spare = &dispensable[1..];
-    Vec::from_iter((!spare.is_empty()).then(|| Inject("pause", on(spare, NodeFault::Pause))))
+    Vec::from_iter((!spare.is_empty()).then(|| inject("pause", on(spare, NodeFault::Pause))))
 }
 
 /// An election needs the vote of the node with the longest log, which must not win it.
 fn elect_beside_stale_log(voters: &Voters, _: &mut Random) -> Vec<Step> {
     let election = vec![
         isolate_last_leader(),
-        Heal("partition"),
-        Await(Moment::NewLeader),
-        Await(Moment::Acknowledgement),
+        heal("partition"),
+        await_moment(Moment::NewLeader),
+        await_writes(),
     ];
     [pause_spare_followers(voters), leave_stale_log(voters), election].concat()
 }
@@ -187,7 +156,7 @@ fn elect_beside_stale_log(voters: &Voters, _: &mut Random) -> Vec<Step> {
 /// A snapshot ends in the middle of its receiver's log, whose later entries were never committed.
 fn replace_stale_log_by_snapshot(voters: &Voters, _: &mut Random) -> Vec<Step> {
     let install =
-        vec![Snapshot(SNAPSHOT_TIMEOUT), Heal("partition"), Await(Moment::SnapshotInstall)];
+        vec![snapshot(SNAPSHOT_TIMEOUT), heal("partition"), await_moment(Moment::SnapshotInstall)];
     [leave_stale_log(voters), install].concat()
 }
 
@@ -197,25 +166,25 @@ fn elect_rivals_in_turn(voters: &Voters, _: &mut Random) -> Vec<Step> {
     let policy = Policy { delay, rate: Some(400 << 10), ..Policy::default() };
     let mute = FaultSpec::OneWay { from: vec![NodeSelector::Leader], to: vec![NodeSelector::All] };
     let steps = vec![
-        Inject("delay", FaultSpec::Link { links: Links::All, policy }),
+        inject("delay", FaultSpec::Link { links: Links::All, policy }),
         // The leader is cut off, and collects entries that take a second to send.
         partition(&[voters.leader]),
-        Burst,
+        burst(voters.leader),
         // Its rival wins the election, but its first entry arrives nowhere.
-        Await(Moment::Vote),
-        Inject("one-way", mute),
-        Await(Moment::NewLeader),
+        await_moment(Moment::Vote),
+        inject("one-way", mute),
+        await_moment(Moment::NewLeader),
         isolate_last_leader(),
         // The first one leads again, and replicates only some of its old entries.
-        Heal("partition"),
-        Await(Moment::NewLeader),
-        Wait(delay * 8),
+        heal("partition"),
+        await_moment(Moment::NewLeader),
+        wait(delay * 8),
         // The rival returns without it, and may replace those entries.
         partition(&[voters.leader]),
-        Heal("one-way"),
-        Heal("isolate"),
-        Await(Moment::NewLeader),
-        Wait(delay * 4),
+        heal("one-way"),
+        heal("isolate"),
+        await_moment(Moment::NewLeader),
+        wait(delay * 4),
     ];
     [pause_spare_followers(voters), steps].concat()
 }
@@ -224,15 +193,19 @@ fn elect_rivals_in_turn(voters: &Voters, _: &mut Random) -> Vec<Step> {
 fn cut_power_after_acknowledgement(voters: &Voters, random: &mut Random) -> Vec<Step> {
     let mut steps = vec![
         forgetful_disks(SHORT_DELAY_MILLIS, random),
-        Await(Moment::Acknowledgement),
-        Await(Moment::Acknowledgement),
+        await_writes(),
+        await_writes(),
         // A premature acknowledgement now reaches its client long before the sync ends.
         forgetful_disks(STALLED_SYNC_MILLIS, random),
-        Wait(RESPONSE_TIME),
+        wait(RESPONSE_TIME),
         cut_power(&voters.all()),
     ];
     if voters.followers.len() > 1 {
-        steps.extend([cut_power(&[voters.leader]), HealEarlier, Await(Moment::NewLeader)]);
+        steps.extend([
+            cut_power(&[voters.leader]),
+            heal_earlier(),
+            await_moment(Moment::NewLeader),
+        ]);
     }
     steps
 }
@@ -244,13 +217,13 @@ fn kill_leader_after_acknowledgement(voters: &Voters, random: &mut Random) -> Ve
     let slow_disk = DiskFaultPolicy { delay_millis, ..DiskFaultPolicy::default() };
     let policy = Policy { delay: Duration::from_millis(2 * delay_millis), ..Policy::default() };
     vec![
-        Inject("disk", on(&voters.followers, NodeFault::Disk(slow_disk))),
-        Inject("delay", links_from(voters.leader, NodeSelector::All, policy)),
-        Await(Moment::Acknowledgement),
-        Await(Moment::Acknowledgement),
-        Inject("kill", on(&[voters.leader], NodeFault::Kill)),
-        Await(Moment::NewLeader),
-        Await(Moment::Acknowledgement),
+        inject("disk", on(&voters.followers, NodeFault::Disk(slow_disk))),
+        inject("delay", links_from(voters.leader, NodeSelector::All, policy)),
+        await_writes(),
+        await_writes(),
+        inject("kill", on(&[voters.leader], NodeFault::Kill)),
+        await_moment(Moment::NewLeader),
+        await_writes(),
     ]
 }
 
@@ -261,11 +234,11 @@ fn cut_power_after_election(voters: &Voters, random: &mut Random) -> Vec<Step> {
     vec![
         forgetful_disks(LONG_SYNC_MILLIS, random),
         cut_power(&[voters.leader]),
-        Await(Moment::NewLeader),
+        await_moment(Moment::NewLeader),
         cut_power(&voters.followers),
-        Inject("power-cut", new_leader),
-        HealEarlier,
-        Await(Moment::NewLeader),
+        inject("power-cut", new_leader),
+        heal_earlier(),
+        await_moment(Moment::NewLeader),
     ]
 }
 
@@ -274,7 +247,7 @@ fn cut_power_after_vote(voters: &Voters, random: &mut Random) -> Vec<Step> {
     vec![
         forgetful_disks(SHORT_DELAY_MILLIS, random),
         cut_power(&[voters.leader]),
-        Await(Moment::Vote),
+        await_moment(Moment::Vote),
         cut_power(&voters.followers),
     ]
 }
@@ -284,14 +257,14 @@ fn cut_power_after_vote(voters: &Voters, random: &mut Random) -> Vec<Step> {
 fn kill_after_snapshot(voters: &Voters, _: &mut Random) -> Vec<Step> {
     let (lagging, others) = voters.split_followers();
     vec![
-        Inject("isolate", FaultSpec::Isolate { nodes: select(lagging) }),
-        Await(Moment::Acknowledgement),
-        Compact,
-        Snapshot(SNAPSHOT_TIMEOUT),
-        Heal("isolate"),
-        Await(Moment::SnapshotInstall),
-        Wait(RESPONSE_TIME),
-        Inject("kill", on(&[voters.leader, lagging[0], others[0]], NodeFault::Kill)),
+        inject("isolate", FaultSpec::Isolate { nodes: select(lagging) }),
+        await_writes(),
+        compact(voters.leader),
+        snapshot(SNAPSHOT_TIMEOUT),
+        heal("isolate"),
+        await_moment(Moment::SnapshotInstall),
+        wait(RESPONSE_TIME),
+        inject("kill", on(&[voters.leader, lagging[0], others[0]], NodeFault::Kill)),
     ]
 }
 
@@ -299,14 +272,20 @@ fn kill_after_snapshot(voters: &Voters, _: &mut Random) -> Vec<Step> {
 fn cut_power_during_snapshot(voters: &Voters, random: &mut Random) -> Vec<Step> {
     vec![
         forgetful_disks(SHORT_DELAY_MILLIS, random),
-        Snapshot(random.duration(Duration::ZERO..SNAPSHOT_TIMEOUT / 2)),
+        snapshot(random.duration(Duration::ZERO..SNAPSHOT_TIMEOUT / 2)),
         cut_power(&voters.all()),
     ]
 }
 
 /// Once segments are deleted, the snapshot alone holds their entries. Later entries must stay.
 fn cut_power_after_log_is_shortened(voters: &Voters, random: &mut Random) -> Vec<Step> {
-    vec![forgetful_disks(2..10, random), SnapshotDuringBurst, cut_power(&voters.all())]
+    vec![
+        forgetful_disks(2..10, random),
+        // The burst moves the logs on to further segments during the snapshot.
+        Step { is_awaited: false, ..burst(voters.leader) },
+        snapshot(SNAPSHOT_TIMEOUT).after(REQUEST_TIMEOUT / 2),
+        cut_power(&voters.all()),
+    ]
 }
 
 /// Two majorities have only one node in common. It must pass the writes of the first on to the
@@ -324,13 +303,13 @@ fn cut_power_of_slow_leader(voters: &Voters, random: &mut Random) -> Vec<Step> {
     let (lagging, others) = voters.split_followers();
     vec![
         partition(lagging),
-        Await(Moment::Acknowledgement),
+        await_writes(),
         forgetful_disks_of(select(&[voters.leader]), STALLED_SYNC_MILLIS, random),
-        Wait(RESPONSE_TIME),
+        wait(RESPONSE_TIME),
         cut_power(&[voters.leader]),
         partition(others),
-        HealEarlier,
-        Await(Moment::Acknowledgement),
+        heal_earlier(),
+        await_writes(),
     ]
 }
 
@@ -347,12 +326,12 @@ fn change_majority_after_old_messages(voters: &Voters, _: &mut Random) -> Vec<St
     };
     vec![
         partition(lagging),
-        Inject("reorder", links_from(voters.leader, NodeSelector::Node(common[0]), policy)),
-        Await(Moment::Acknowledgement),
-        Await(Moment::Acknowledgement),
+        inject("reorder", links_from(voters.leader, NodeSelector::Node(common[0]), policy)),
+        await_writes(),
+        await_writes(),
         partition(&[&[voters.leader], left_behind].concat()),
-        HealEarlier,
-        Await(Moment::Acknowledgement),
+        heal_earlier(),
+        await_writes(),
     ]
 }
 
@@ -367,11 +346,11 @@ fn restart_common_node(voters: &Voters, name: &'static str, fault: NodeFault) ->
     let (common, left_behind) = others.split_at(1);
     vec![
         partition(lagging),
-        Await(Moment::Acknowledgement),
-        Inject(name, on(common, fault)),
+        await_writes(),
+        inject(name, on(common, fault)),
         partition(&[&[voters.leader], left_behind].concat()),
-        HealEarlier,
-        Await(Moment::Acknowledgement),
+        heal_earlier(),
+        await_writes(),
     ]
 }
 
@@ -380,60 +359,11 @@ fn cut_power_after_failed_sync(voters: &Voters, random: &mut Random) -> Vec<Step
     let failing = DiskFaultPolicy { sync_error: true, ..DiskFaultPolicy::default() };
     vec![
         forgetful_disks(SHORT_DELAY_MILLIS, random),
-        Await(Moment::Acknowledgement),
-        Inject("disk", on(&voters.all(), NodeFault::Disk(failing))),
-        Await(Moment::Acknowledgement),
+        await_writes(),
+        inject("disk", on(&voters.all(), NodeFault::Disk(failing))),
+        await_writes(),
         cut_power(&voters.all()),
     ]
-}
-
-fn forgetful_disks(delay_millis: Range<u64>, random: &mut Random) -> Step {
-    forgetful_disks_of(vec![NodeSelector::All], delay_millis, random)
-}
-
-fn forgetful_disks_of(
-    nodes: Vec<NodeSelector>,
-    delay_millis: Range<u64>,
-    random: &mut Random,
-) -> Step {
-    let fault = NodeFault::Disk(DiskFaultPolicy {
-        lose_unsynced: true,
-        torn: random.chance(0.5),
-        delay_millis: between(delay_millis, random),
-        ..DiskFaultPolicy::default()
-    });
-    Inject("power-cut", FaultSpec::Node { nodes, fault })
-}
-
-fn cut_power(nodes: &[NodeId]) -> Step {
-    Inject("power-cut", on(nodes, NodeFault::Kill))
-}
-
-fn partition(side: &[NodeId]) -> Step {
-    Inject("partition", FaultSpec::Partition { groups: vec![select(side)] })
-}
-
-fn isolate_last_leader() -> Step {
-    Inject("isolate", FaultSpec::Isolate { nodes: vec![NodeSelector::Leader] })
-}
-
-fn links_from(node: NodeId, to: NodeSelector, policy: Policy) -> FaultSpec {
-    let from = NodeSelector::Node(node);
-    FaultSpec::Link { links: Links::These(vec![LinkSelector { from, to, both: false }]), policy }
-}
-
-fn on(nodes: &[NodeId], fault: NodeFault) -> FaultSpec {
-    FaultSpec::Node { nodes: select(nodes), fault }
-}
-
-fn select(nodes: &[NodeId]) -> Vec<NodeSelector> {
-    let mut selectors = Vec::from_iter(nodes.iter().copied().map(NodeSelector::Node));
-    selectors.sort();
-    selectors
-}
-
-fn between(range: Range<u64>, random: &mut Random) -> u64 {
-    range.start + random.below(range.end - range.start)
 }
 
 #[cfg(test)]
@@ -442,6 +372,7 @@ mod tests {
     use kvraft_chaos::catalog::random_faults;
     use kvraft_chaos::{ClusterView, FaultId, Injection};
     use kvraft_consensus::FaultModel;
+    use kvraft_scenario::action::StepAction;
 
     #[test]
     fn every_fault_has_a_known_name_and_fits_every_size_of_cluster() {
@@ -454,15 +385,20 @@ mod tests {
                 let view = ClusterView { all, leader: Some(leader), ..ClusterView::default() };
                 let mut names = Vec::new();
                 for step in (sequence.steps)(&voters, &mut random) {
-                    let Inject(name, spec) = step else { continue };
+                    let (Some(name), StepAction::Fault(spec)) = (step.name, step.action) else {
+                        continue;
+                    };
                     assert!(random_faults().any(|it| it.name == name), "{name}");
-                    assert!(KINDS.contains(&name), "{name}");
+                    assert!(KINDS.contains(&&*name), "{name}");
                     names.push(name);
                     let by = String::new();
                     let injection = Injection::new(spec, by);
                     injection.start(FaultId(1), &view, FaultModel::Crash, 0).unwrap();
                 }
-                assert!(sequence.needs.iter().all(|name| names.contains(name)), "{names:?}");
+                assert!(
+                    sequence.needs.iter().all(|name| names.iter().any(|own| own == name)),
+                    "{names:?}"
+                );
             }
         }
     }
