@@ -161,10 +161,12 @@ interface Supervisor {
   # wrong and what to do next. It is empty on success. `refusalKind` is then `no-such-node`,
   # `guarded`, `no-user`, `login-failed`, `invalid-token`, `permission-denied` or `other`. Read an
   # unknown word as `other`.
-  status     @0 () -> (status :ClusterStatus, health :Text, withoutData :List(UInt64));
+  status     @0 ()
+             -> (status :ClusterStatus, health :Text, withoutData :List(UInt64), network :Text);
                                   # health: as JSON that is internal to kvraft; other programs use
                                   # `kvctl cluster status -o json`
                                   # withoutData: nodes that cannot start, because files are gone
+                                  # network: the regions, as internal JSON; empty if there are none
   act        @1 (node :UInt64, action :Action, yes :Bool)
              -> (node :UInt64, refused :Text, guarded :Bool, refusalKind :Text);
                                   # Returns the affected node once the action is complete. node 0:
@@ -180,9 +182,10 @@ interface Supervisor {
   # Membership and leadership operations. Each stops at its current step if the caller disconnects,
   # and can be retried without repeating completed steps. `refused`: impossible in the current
   # state. `unfinished`: timed out; says what remains. A `timeoutMillis` of 0 means one minute.
-  memberAdd     @4 (node :UInt64, learner :Bool, timeoutMillis :UInt32)
+  memberAdd     @4 (node :UInt64, learner :Bool, timeoutMillis :UInt32, region :Text)
                 -> (node :UInt64, refused :Text, unfinished :Text, refusalKind :Text);
                                   # node 0: a new node, or the one that has not finished joining
+                                  # region: that of a new node; empty: the supervisor chooses
   memberPromote @5 (node :UInt64, timeoutMillis :UInt32)
                 -> (refused :Text, unfinished :Text, refusalKind :Text);
   memberRemove  @6 (node :UInt64, purge :Bool, timeoutMillis :UInt32)

@@ -21,7 +21,7 @@ pub static GROUPS: &[Group] = &[
     },
     Group {
         title: "Rehearse with etcd",
-        names: &["real-etcd", "drills", "doctor", "etcd-versions"],
+        names: &["real-etcd", "game-days", "drills", "doctor", "etcd-versions"],
     },
     Group {
         title: "Run kvraft",

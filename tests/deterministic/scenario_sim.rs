@@ -118,6 +118,7 @@ performed! {
     everyone_alone "everyone-alone.toml",
     flapping_link "flapping-link.toml",
     fsync_failure "fsync-failure.toml",
+    game_day "game-day.toml",
     half_dead_leader "half-dead-leader.toml",
     join_under_partition "join-under-partition.toml",
     leader_removed "leader-removed.toml",

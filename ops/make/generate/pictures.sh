@@ -5,6 +5,7 @@
 . "$(dirname "$0")/../common.sh"
 
 need_build_tools
+need_prometheus
 have "${CHROMIUM:-chromium}" || apt_install chromium
 # One cluster at a time keeps the charts smooth.
 THREADS=1 run_tests --package kvraft --test live -- --ignored "console::pictures::${TESTS:-}"

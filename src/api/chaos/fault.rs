@@ -9,7 +9,7 @@ pub mod members;
 mod netem;
 mod resolved;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -18,6 +18,7 @@ use self::catalog::{Effects, NodeFault};
 use super::node_selector::NodeSelector;
 use super::{DirectedLink, InvalidFault, partition};
 use crate::link::{MAX_DELAY, Policy};
+use kvraft_config::Region;
 use kvraft_consensus::FaultModel;
 use kvraft_consensus::roster::Change;
 use kvraft_text::units::parse_positive_duration;
@@ -178,6 +179,7 @@ pub struct ClusterView {
     pub all: BTreeSet<NodeId>,
     pub voters: BTreeSet<NodeId>,
     pub leader: Option<NodeId>,
+    pub regions: BTreeMap<NodeId, Region>,
     pub progress: ClusterProgress,
 }
 
@@ -212,6 +214,11 @@ impl ClusterView {
             NodeSelector::Majority => majority()?,
             NodeSelector::Minority => self.without(&majority()?),
             NodeSelector::All => self.all.clone(),
+            NodeSelector::Region(region) => {
+                let is_there = |node: &NodeId| self.regions.get(node) == Some(&region);
+                let nodes = BTreeSet::from_iter(self.all.iter().copied().filter(is_there));
+                (!nodes.is_empty()).then_some(nodes).ok_or(InvalidFault::EmptyRegion(region))?
+            }
         })
     }
 

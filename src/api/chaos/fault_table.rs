@@ -23,6 +23,9 @@ use kvraft_config::DiskFaultPolicy;
 use kvraft_consensus::Lie;
 use kvraft_types::NodeId;
 
+/// ID of the entries for the [normal delays](crate::Network). No fault of a live cluster has it.
+pub(crate) const NETWORK_ID: FaultId = FaultId(0);
+
 /// Faults that one node must enforce. They are stored in `faults.json` in the node's directory.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -170,7 +173,8 @@ impl FaultTable {
 
     /// Returns the number of faults that have not ended.
     pub fn active_count(&self, now_millis: u64) -> usize {
-        self.faults.iter().filter(|fault| !fault.is_over(now_millis)).count()
+        let faults = self.faults.iter().filter(|entry| entry.id != NETWORK_ID);
+        faults.filter(|fault| !fault.is_over(now_millis)).count()
     }
 
     /// Returns the table as JSON.

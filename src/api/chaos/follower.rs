@@ -30,7 +30,7 @@ pub trait SelectsNodes {
 
     /// True if the request names a role, which only a cluster with a leader can resolve.
     fn needs_leader(&self) -> bool {
-        self.selectors().iter().any(|it| !matches!(it, NodeSelector::Node(_) | NodeSelector::All))
+        self.selectors().into_iter().any(NodeSelector::needs_leader)
     }
 
     /// Fails where the parser would refuse the ID of `node` in the place of the word.

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::node_selector::NodeSelector;
+use kvraft_config::Region;
 use kvraft_types::NodeId;
 
 /// Reason why a fault cannot begin, or why a selection of nodes is invalid.
@@ -23,6 +24,8 @@ pub enum InvalidFault {
     FollowerListedTwice(NodeId),
     #[error("`follower` is node {0}, which has no link to itself")]
     FollowerLinkedToItself(NodeId),
+    #[error("no node is in the region `{0}`")]
+    EmptyRegion(Region),
     #[error("no nodes are selected")]
     EmptySelection,
     #[error("node {0} would be in two groups")]

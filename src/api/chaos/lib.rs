@@ -43,6 +43,7 @@ mod fault_table;
 pub mod follower;
 mod invalid_fault;
 pub mod link;
+mod network;
 mod node_selector;
 mod partition;
 mod skewed_clock;
@@ -58,6 +59,7 @@ pub use fault::{
 pub use fault::{catalog, client};
 pub use fault_table::{FaultTable, FaultTableEntry, link_faults};
 pub use invalid_fault::InvalidFault;
+pub use network::Network;
 pub use node_selector::NodeSelector;
 pub use skewed_clock::SkewedClock;
 

@@ -1,10 +1,11 @@
-//! Selection of nodes by id or by role.
+//! Selection of nodes by id, role or region.
 
 use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use kvraft_config::Region;
 use kvraft_types::NodeId;
 
 /// Single node, or all nodes that have a role when the fault begins.
@@ -23,6 +24,8 @@ pub enum NodeSelector {
     /// All nodes outside of that majority.
     Minority,
     All,
+    /// Only a [parser](crate::SelectorParser) that knows the region reads its name.
+    Region(Region),
 }
 
 const ROLES: &[(&str, NodeSelector)] = &[
@@ -34,13 +37,23 @@ const ROLES: &[(&str, NodeSelector)] = &[
     ("all", NodeSelector::All),
 ];
 
+impl NodeSelector {
+    /// Returns true if the selected nodes depend on who leads.
+    pub fn needs_leader(self) -> bool {
+        !matches!(self, NodeSelector::Node(_) | NodeSelector::All | NodeSelector::Region(_))
+    }
+}
+
 impl fmt::Display for NodeSelector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if let NodeSelector::Node(id) = self {
-            return write!(f, "{id}");
+        match self {
+            NodeSelector::Node(id) => id.fmt(f),
+            NodeSelector::Region(region) => region.fmt(f),
+            _ => {
+                let role = ROLES.iter().find(|(_, who)| who == self);
+                f.write_str(role.expect("every role has a name").0)
+            }
         }
-        let role = ROLES.iter().find(|(_, who)| who == self);
-        f.write_str(role.expect("every role has a name").0)
     }
 }
 
@@ -66,7 +79,7 @@ impl TryFrom<String> for NodeSelector {
     type Error = String;
 
     fn try_from(text: String) -> Result<NodeSelector, String> {
-        text.parse()
+        text.parse().or_else(|why| text.parse().map(NodeSelector::Region).or(Err(why)))
     }
 }
 

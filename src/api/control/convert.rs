@@ -25,7 +25,7 @@ wire!(ClusterStatus in cluster_status {
     text(name, transport, durability, http_address, build),
     path(directory),
     list(nodes, retired),
-    absent(health, active_faults, without_data),
+    absent(network, health, active_faults, without_data),
 });
 
 wire!(NodeState in node_state {

@@ -122,6 +122,10 @@ fn cluster_observation(status: &ClusterStatus) -> ClusterObservation {
             || (configuration.voters.contains(&node.node) && node.is_ready())
     };
     let (members, joining): (Vec<_>, Vec<_>) = status.nodes.iter().partition(has_joined);
+    let observation = |node: &NodeState| MemberObservation {
+        distance: status.network.distance(node.node),
+        ..observation(node)
+    };
     ClusterObservation {
         model: status.fault_model(),
         leader: status.leader,

@@ -14,6 +14,7 @@ use crate::json;
 use crate::relay::{ClientTraffic, Ports, Recording};
 use kvraft_chaos::client::{ClientFault, ClientInjection};
 use kvraft_chaos::{Fault, FaultId};
+use kvraft_config::Region;
 use kvraft_types::NodeId;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -23,6 +24,7 @@ pub enum ClientsRequest {
     Status,
     Add(String),
     AddAt { name: String, first_port: u16 },
+    Place { name: String, region: Region },
     RelayApiServer(SocketAddr),
     AddToApiServer(String),
     Record(Recording),
@@ -97,6 +99,15 @@ pub async fn add_at(
 ) -> Result<Vec<SocketAddr>, ControlError> {
     let request = ClientsRequest::AddAt { name: name.to_owned(), first_port };
     Ok(call::<Ports>(supervisor, request).await?.into_values().collect())
+}
+
+/// Creates a client unless it exists, and moves it to a region.
+pub async fn place(
+    supervisor: &SupervisorClient,
+    name: &str,
+    region: Region,
+) -> Result<(), ControlError> {
+    call(supervisor, ClientsRequest::Place { name: name.to_owned(), region }).await
 }
 
 /// Gives every client one more port, which leads to Kubernetes' API server at `address`.

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -50,6 +51,8 @@ pub struct RelayConfig {
     /// Suspended nodes. The relay must not answer pings in their place.
     pub paused: BTreeSet<NodeId>,
     pub clients: BTreeMap<String, Ports>,
+    /// Links of the clients that live in regions.
+    pub links: BTreeMap<String, BTreeMap<NodeId, RegionLink>>,
     pub faults: Vec<ClientFault>,
     /// Token of a user who may compact. The relay keeps the last one.
     pub token: Option<String>,
@@ -68,12 +71,36 @@ pub struct RelayReport {
     pub taken: Vec<SocketAddr>,
 }
 
+/// Way from a client's region to a node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RegionLink {
+    /// Delay in each direction.
+    pub delay: Duration,
+    pub is_cut: bool,
+}
+
 /// Counts since the start of the relay.
-#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct ClientTraffic {
     pub connections: u64,
     pub calls: u64,
     pub writes: u64,
+    /// Calls with a single response that have ended, by their latency in microseconds.
+    pub served: BTreeMap<u64, u64>,
+    pub failed: BTreeMap<u64, u64>,
+    /// Number of places at which bytes wait behind a cut now. The relay sees no calls in those.
+    pub held: u64,
+}
+
+impl ClientTraffic {
+    /// Rounds the latency up to two digits, which limits the size of the maps.
+    pub fn count_call(&mut self, latency: Duration, has_failed: bool) {
+        let micros = latency.as_micros() as u64;
+        let unit = 10_u64.pow(micros.max(10).ilog10() - 1);
+        let counts = if has_failed { &mut self.failed } else { &mut self.served };
+        *counts.entry(micros.next_multiple_of(unit)).or_default() += 1;
+    }
 }
 
 /// Sends the only message in this direction.

@@ -11,6 +11,7 @@ use crate::faults::{InjectionResult, nodes};
 use crate::json;
 use crate::types::{Action, LeaderTransfer, SnapshotResult};
 use kvraft_chaos::{Fault, Injection};
+use kvraft_config::Region;
 use kvraft_types::NodeId;
 
 /// Extra time for the supervisor's response after the timeout of the request itself.
@@ -49,7 +50,19 @@ impl SupervisorClient {
         learner: bool,
         timeout: Duration,
     ) -> Result<NodeId, ControlError> {
+        self.member_add_in(None, node, learner, timeout).await
+    }
+
+    /// Like [`member_add`](Self::member_add), but chooses the region of a new node.
+    pub async fn member_add_in(
+        &self,
+        region: Option<Region>,
+        node: Option<NodeId>,
+        learner: bool,
+        timeout: Duration,
+    ) -> Result<NodeId, ControlError> {
         let mut request = self.supervisor().member_add_request();
+        request.get().set_region(region.map(String::from).unwrap_or_default());
         request.get().set_node(node.map_or(0, |node| node.0));
         request.get().set_learner(learner);
         request.get().set_timeout_millis(wire_millis(timeout));

@@ -63,6 +63,9 @@ impl ClusterStatus {
     /// Writes the response to a request for the status.
     pub fn write_response(&self, mut to: supervisor::status_results::Builder<'_>) {
         to.set_health(json::encode(&self.health));
+        if !self.network.is_unused() {
+            to.set_network(json::encode(&self.network));
+        }
         let without_data = to.reborrow().init_without_data(self.without_data.len() as u32);
         write_nodes(&self.without_data, without_data);
         self.write(to.init_status());
@@ -77,6 +80,9 @@ impl ClusterStatus {
             without_data: from.get_without_data().map_err(&malformed)?.iter().map(NodeId).collect(),
             ..ClusterStatus::read(from.get_status().map_err(&malformed)?)?
         };
+        if from.has_network() {
+            status.network = json::read("network", from.get_network())?;
+        }
         // A supervisor of 0.1 does not describe the members, but it reports their states.
         if status.health.members.is_empty() {
             status.health.members = judge_with_faults(&status).members;

@@ -65,6 +65,7 @@ fn cluster() -> ClusterStatus {
     let address = |name: &str| format!("unix:/c/nodes/3/{name}.sock").parse().unwrap();
     ClusterStatus {
         name: "default".into(),
+        network: Default::default(),
         cluster: ClusterId(12),
         directory: "/c".into(),
         transport: Transport::Tcp,

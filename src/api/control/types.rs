@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 
 use super::traffic::{LinkTraffic, ServedRequests};
-use kvraft_chaos::{ClusterView, Fault};
+use kvraft_chaos::{ClusterView, Fault, Network};
 use kvraft_config::{Address, Durability, SlowMotion, Transport};
 use kvraft_consensus::{Algorithm, FaultModel};
 use kvraft_evidence::evidence_file;
@@ -249,6 +249,8 @@ pub struct ClusterStatus {
     pub slow: SlowMotion,
     /// Version of the supervisor's program.
     pub build: String,
+    #[serde(default, skip_serializing_if = "Network::is_unused")]
+    pub network: Network,
     /// Health of the cluster, with the reasons if it is not ready.
     #[serde(skip)]
     pub health: HealthReport,
@@ -310,6 +312,7 @@ impl ClusterStatus {
             faults: 0,
             slow: SlowMotion(1),
             build: String::new(),
+            network: Network::default(),
             health: HealthReport::default(),
             active_faults: Vec::new(),
             without_data: Vec::new(),
@@ -325,7 +328,8 @@ impl ClusterStatus {
     pub fn view(&self) -> ClusterView {
         let all = self.nodes.iter().map(|state| state.node).collect();
         let voters = self.configuration().voters;
-        ClusterView { all, voters, leader: self.leader, ..ClusterView::default() }
+        let regions = self.network.nodes.clone();
+        ClusterView { all, voters, leader: self.leader, regions, ..ClusterView::default() }
     }
 
     /// Returns the faults that the cluster's core tolerates. The supervisor's clients take every

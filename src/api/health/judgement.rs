@@ -3,13 +3,11 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use crate::speed::describe_impairment;
 use crate::{
     Access, Alarm, ClusterObservation, DatabaseSize, ElectionTimeout, Health, HealthReport,
     MemberObservation, Outage, Problem, ProblemKind, Silence, Stall, StateSummary,
 };
 use kvraft_consensus::roster::{Absence, Member, Roster};
-use kvraft_consensus::speed::Impairment;
 use kvraft_types::NodeId;
 
 /// Judges the health of a cluster.
@@ -180,10 +178,7 @@ impl ClusterObservation {
         } else if let Some(failure) = member.failure() {
             (ProblemKind::Failing, format!("node {node} shows no cause, but its {failure}"))
         } else {
-            // The status shows sooner that a full disk has room again.
-            let impairment = member.condition.as_ref()?.impairment;
-            let impairment = impairment.filter(|it| *it != Impairment::FullDisk)?;
-            (ProblemKind::Slow, describe_impairment(node, impairment))
+            (ProblemKind::Slow, self.describe_speed(member)?)
         };
         Some(Problem { kind, nodes: vec![node], detail })
     }

@@ -1,5 +1,7 @@
 //! Input of the judgement: the facts that an observer has collected.
 
+use std::time::Duration;
+
 use crate::{Condition, DatabaseSize, Failure};
 use kvraft_consensus::roster::{Absence, Roster};
 use kvraft_consensus::{Configuration, FaultModel};
@@ -50,6 +52,8 @@ pub struct MemberObservation {
     pub condition: Option<Condition>,
     /// `None` if the member answers, or if the observer can see its process.
     pub silence: Option<Silence>,
+    /// Normal round trip to the farthest member. Zero in a cluster without regions.
+    pub distance: Duration,
 }
 
 impl MemberObservation {
@@ -63,6 +67,7 @@ impl MemberObservation {
             is_disk_full: false,
             condition: Some(condition),
             silence: None,
+            distance: Duration::ZERO,
         }
     }
 

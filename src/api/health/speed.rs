@@ -1,7 +1,12 @@
 //! Words for a node that is much slower than its peers.
 
+use std::time::Duration;
+
+use crate::{ClusterObservation, MemberObservation};
 use kvraft_consensus::speed::{Handover, Impairment};
-use kvraft_types::NodeId;
+
+/// Difference that a busy machine can cause by itself.
+const MARGIN: Duration = Duration::from_millis(40);
 
 /// Returns the text of the event and of the line in the log. The subject is the old leader.
 pub fn describe_handover(Handover { term, to, cause }: Handover) -> String {
@@ -9,8 +14,30 @@ pub fn describe_handover(Handover { term, to, cause }: Handover) -> String {
     format!("gives up term {term} for node {to}, because {cause}")
 }
 
-pub(crate) fn describe_impairment(node: NodeId, impairment: Impairment) -> String {
-    format!("node {node} is slow: {}", describe_cause(impairment, "another node"))
+impl ClusterObservation {
+    /// Describes why a member is slow. A node compares itself with the fastest voter, so in regions
+    /// it may take its distance for slowness, and overlook its disk beside its links.
+    pub(crate) fn describe_speed(&self, member: &MemberObservation) -> Option<String> {
+        let disk_of = |member: &MemberObservation| {
+            let millis = member.condition.as_ref().map(|known| known.disk_latency_millis);
+            Duration::from_millis(millis.unwrap_or_default())
+        };
+        let disks = || self.members.iter().filter(|other| other.condition.is_some()).map(disk_of);
+        let is_distant = !member.distance.is_zero();
+        let normal = (member.distance + disks().max()? * 2) * 5 / 4 + MARGIN;
+        let cause = match member.condition.as_ref()?.impairment {
+            _ if is_distant && disk_of(member) > disks().min()? * 2 + MARGIN => {
+                format!("its disk needs {:.1?} for a write", disk_of(member))
+            }
+            Some(Impairment::SlowCommits { own, .. }) if is_distant && own <= normal => {
+                return None;
+            }
+            // The status shows sooner that a full disk has room again.
+            None | Some(Impairment::FullDisk) => return None,
+            Some(impairment) => describe_cause(impairment, "another node"),
+        };
+        Some(format!("node {} is slow: {cause}", member.node))
+    }
 }
 
 fn describe_cause(impairment: Impairment, other: &str) -> String {

@@ -1,14 +1,17 @@
 //! The [fault commands](catalog::commands) as subcommands of `kvctl chaos`.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, Subcommand};
 
+use crate::common::regions;
 use crate::common::units::parse_positive_duration;
 use kvraft_chaos::catalog::{self, Argument, Body, Build, FaultCommand, ParsedFault, Values};
 use kvraft_chaos::{Flap, SelectorParser};
+use kvraft_config::Region;
 use kvraft_text::spanned::SpannedText;
 use kvraft_types::NodeId;
 
@@ -39,9 +42,14 @@ pub struct FaultArgs {
 }
 
 impl FaultArgs {
-    /// Parses the arguments again, for a cluster with a client whose name is `follower`.
-    pub fn with_follower_as_client(&self) -> Result<FaultArgs, clap::Error> {
-        parse(&self.matches, true)
+    /// Parses the arguments again, with the regions of their cluster. That may also have a client
+    /// whose name is `follower`.
+    pub fn for_cluster(
+        &self,
+        regions: BTreeSet<Region>,
+        follower_is_client: bool,
+    ) -> Result<FaultArgs, clap::Error> {
+        parse(&self.matches, SelectorParser { regions, follower_is_client, ..Default::default() })
     }
 }
 
@@ -89,8 +97,8 @@ fn arg(fault: &str, argument: Argument) -> Arg {
     }
 }
 
-fn parse(matches: &ArgMatches, follower_is_client: bool) -> Result<FaultArgs, clap::Error> {
-    let parsed = parse_below("kvctl chaos", &mut catalog::commands(), matches, follower_is_client)?;
+fn parse(matches: &ArgMatches, selectors: SelectorParser) -> Result<FaultArgs, clap::Error> {
+    let parsed = parse_below("kvctl chaos", &mut catalog::commands(), matches, selectors)?;
     Ok(FaultArgs { matches: matches.clone(), ..parsed })
 }
 
@@ -98,7 +106,7 @@ fn parse_below(
     path: &str,
     faults: &mut dyn Iterator<Item = &FaultCommand>,
     matches: &ArgMatches,
-    follower_is_client: bool,
+    mut selectors: SelectorParser,
 ) -> Result<FaultArgs, clap::Error> {
     let mut found = faults.filter_map(|it| Some((it, matches.subcommand_matches(it.name)?)));
     let (fault, matches) = found.next().ok_or(clap::Error::new(ErrorKind::MissingSubcommand))?;
@@ -107,7 +115,7 @@ fn parse_below(
         Body::Fault(build) => &move |values| build(values).map(ParsedFault::Nodes),
         Body::Clients(ref build) => build,
         Body::Group(faults) => {
-            return parse_below(&path, &mut faults.iter(), matches, follower_is_client);
+            return parse_below(&path, &mut faults.iter(), matches, selectors);
         }
     };
     // Positions count as if the values were on one line.
@@ -127,7 +135,6 @@ fn parse_below(
         (*name, format!("  {text}\n  {:column$}^", ""))
     };
     let texts = values.iter().map(|(name, text, at)| (*name, SpannedText { text, at: *at }));
-    let mut selectors = SelectorParser { follower_is_client, ..SelectorParser::default() };
     let mut values = Values { texts: texts.collect(), selectors: &mut selectors };
     let spec = build(&mut values).map_err(|error| {
         let (name, excerpt) = locate(error.at.start);
@@ -146,7 +153,7 @@ fn parse_below(
 
 impl FromArgMatches for FaultArgs {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        parse(matches, false)
+        parse(matches, SelectorParser { regions: regions::of_all_clusters(), ..Default::default() })
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {

@@ -16,8 +16,9 @@ use kvraft_chaos::catalog::ParsedFault;
 use kvraft_chaos::client::{ClientFaultKind, ClientInjection};
 use kvraft_chaos::follower::SelectsNodes;
 use kvraft_chaos::{FaultId, FaultSpec, Injection, NodeSelector};
+use kvraft_config::Regions;
 use kvraft_control::named_clients::{self, check_known};
-use kvraft_control::{ControlError, InjectionResult, State, SupervisorClient};
+use kvraft_control::{ClusterStatus, ControlError, InjectionResult, State, SupervisorClient};
 use kvraft_supervisor::launch::with_leader;
 use kvraft_types::NodeId;
 
@@ -30,8 +31,8 @@ pub fn job(command: FaultArgs) -> Job {
 
 async fn run(global: &Global, command: FaultArgs) -> CommandResult {
     let supervisor = global.cluster().supervisor().await?;
-    let command = resolve_follower(&supervisor, command).await?;
     let status = supervisor.status().await?;
+    let command = resolve_names(&supervisor, &status, command).await?;
     let FaultArgs { spec, options, mentions, .. } = command;
     if let Some((node, excerpt)) = mentions.iter().find(|(node, _)| status.node(*node).is_none()) {
         let known = status.nodes.iter().map(|member| member.node).collect();
@@ -67,16 +68,18 @@ async fn with_progress<T, F: Future<Output = Result<T, ControlError>>>(
     with_leader(supervisor, attempt).await
 }
 
-async fn resolve_follower(
+/// Tells the cluster's clients from its regions and roles, and chooses the `follower`.
+async fn resolve_names(
     supervisor: &SupervisorClient,
+    status: &ClusterStatus,
     mut command: FaultArgs,
 ) -> Result<FaultArgs, Failure> {
-    if command.spec.selects_follower()
-        && let Ok(known) = named_clients::status(supervisor).await
-        && known.clients.contains_key(&NodeSelector::Follower.to_string())
-        && let Ok(with_client) = command.with_follower_as_client()
-    {
-        command = with_client;
+    let follower_is_client = command.spec.selects_follower()
+        && (named_clients::status(supervisor).await)
+            .is_ok_and(|known| known.clients.contains_key(&NodeSelector::Follower.to_string()));
+    let regions = status.network.regions.iter().flat_map(Regions::names).collect();
+    if let Ok(for_cluster) = command.for_cluster(regions, follower_is_client) {
+        command = for_cluster;
     }
     if command.spec.selects_follower() {
         let node = follower::pick(supervisor, State::Running).await?;

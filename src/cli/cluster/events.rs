@@ -6,6 +6,7 @@ use serde::Serialize;
 
 use crate::Global;
 use crate::common::job::{Job, Needs};
+use crate::common::time_range::TimeRange;
 use crate::common::units::timestamp;
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format};
@@ -15,6 +16,8 @@ use kvraft_control::Event;
 const LONG_POLL_TIMEOUT: Duration = Duration::from_secs(20);
 /// Maximum number of events per request.
 const PAGE_SIZE: u32 = 500;
+/// More events than a supervisor keeps.
+const MAX_EVENTS: u32 = 10_000;
 
 /// Show past events, such as starts, crashes, new leaders, faults and operator actions
 #[derive(Debug, clap::Args)]
@@ -22,6 +25,7 @@ const PAGE_SIZE: u32 = 500;
 Examples:
   kvctl cluster events
   kvctl cluster events -f               follow new events
+  kvctl cluster events --since 14:05 --until 14:20
   kvctl cluster events -n 5 -o json
 
 JSON fields: schema_version, events: sequence, time_millis (Unix time), node (null: the cluster),
@@ -32,10 +36,12 @@ pub struct Events {
     /// Continue with new events until Ctrl-C
     #[arg(short, long)]
     pub follow: bool,
-    /// Number of most recent events to show
-    #[arg(short = 'n', long, default_value_t = 50, value_name = "N",
-          value_parser = clap::value_parser!(u32).range(1..=10_000))]
-    pub lines: u32,
+    #[command(flatten)]
+    pub range: TimeRange,
+    /// Number of most recent events to show [default: 50, or all with --since]
+    #[arg(short = 'n', long, value_name = "N",
+          value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_EVENTS)))]
+    pub lines: Option<u32>,
 }
 
 /// JSON output of the command.
@@ -49,13 +55,24 @@ pub fn job(command: Events) -> Job {
 }
 
 async fn run(global: &Global, command: Events) -> CommandResult {
+    command.range.check().map_err(Failure::usage)?;
     if global.remote.replaces_local_cluster() && !command.follow {
         let logs = global.command("cluster logs");
         output::note(format!("events begin with this command; for earlier ones: {logs}"));
     }
     let supervisor = global.cluster().supervisor().await?;
-    let events = supervisor.events(0, command.lines, Duration::ZERO).await?;
+    let range = command.range;
+    let limit = command.lines.unwrap_or(if range.since.is_some() { MAX_EVENTS } else { 50 });
+    let searched = if range.until.is_some() { MAX_EVENTS } else { limit };
+    let mut events = supervisor.events(0, searched, Duration::ZERO).await?;
     let mut last = events.last().map_or(0, |event| event.sequence);
+    if let Some(first) = events.first().filter(|first| first.sequence > 1 && searched == MAX_EVENTS)
+        && range.since.or(range.until).is_some_and(|time| time < first.time_millis)
+    {
+        output::warn(format!("the oldest known event is from {}", timestamp(first.time_millis)));
+    }
+    events.retain(|event| range.contains(event.time_millis));
+    events.drain(..events.len().saturating_sub(limit as usize));
     if global.output == Format::Json && !command.follow {
         output::json(&ClusterEventsOutput { events })?;
         return Ok(0);

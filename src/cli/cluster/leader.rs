@@ -38,7 +38,7 @@ Examples:
 JSON fields: schema_version, from, to, term (the new leader's), took_millis (from the request until
 the new leader reported its leadership; the time without a leader was shorter)")]
 pub struct Transfer {
-    /// Node to become leader; for etcd also its name or hexadecimal ID [default: a fast voter that
+    /// Node or region to lead; for etcd also a name or hexadecimal ID [default: a fast voter that
     /// is up to date]
     #[arg(value_name = "ID")]
     pub to: Option<MemberName>,

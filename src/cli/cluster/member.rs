@@ -13,6 +13,7 @@ use crate::common::job::{Job, Needs};
 use crate::common::units::{parse_positive_duration, short_duration};
 use crate::failure::CommandResult;
 use crate::{Global, cluster};
+use kvraft_config::Region;
 use kvraft_handle::member::{Addition, Change, MemberName, Removal};
 use kvraft_types::NodeId;
 
@@ -52,6 +53,9 @@ pub struct Add {
     /// Add the node as a learner, which receives the log but has no vote
     #[arg(long)]
     pub learner: bool,
+    /// Region of the new node [default: the one that has lost a node, else the smallest]
+    #[arg(long, value_name = "NAME", conflicts_with = "id")]
+    region: Option<Region>,
     /// Node whose interrupted addition to continue [default: the one in progress, else a new node]
     #[arg(long, value_name = "ID", value_parser = connection::parse_node)]
     pub id: Option<NodeId>,
@@ -120,8 +124,8 @@ async fn run(global: &Global, command: Member) -> CommandResult {
     let (action, role, change) = match command {
         Member::List(_) => return list::run(global).await,
         Member::Retain(command) => return retain::run(global, command).await,
-        Member::Add(Add { learner, id, peer_url, timeout }) => {
-            let addition = Addition { node: id, is_learner: learner, peer_url, timeout };
+        Member::Add(Add { learner, region, id, peer_url, timeout }) => {
+            let addition = Addition { node: id, is_learner: learner, region, peer_url, timeout };
             let change =
                 members.add(addition).await.map_err(|failure| match global.cluster().hosts() {
                     Some(_) => refusal::of_addition(global, failure),

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use serde::Serialize;
 
-use crate::common::follower;
 use crate::common::job::{Job, Needs};
+use crate::common::{follower, regions};
 use crate::failure::{Cause, CommandResult, Failure};
 use crate::output::{self, Format, Progress, WAITING_FOR_LEADER};
 use crate::{Global, cluster};
@@ -25,8 +25,8 @@ Examples:
   kvctl node pause 3                    it stays alive but paused until:
   kvctl node resume 3
 
-Nodes are named as for kvctl chaos: by ID, or leader, follower, followers, majority, minority, all.
-The commands kill, pause and resume skip the nodes of a group that are down.
+Nodes are named as for kvctl chaos: by ID or region, or leader, follower, followers, majority,
+minority, all. The commands kill, pause and resume skip the nodes of a group that are down.
 
 JSON fields: schema_version, action, nodes (IDs of the affected nodes)")]
 pub enum Node {
@@ -60,7 +60,7 @@ pub enum Node {
 pub struct Targets {
     /// IDs or roles of nodes, separated by commas or spaces; they are processed one after the other
     #[arg(required = true, value_name = "NODES",
-        value_parser = |text: &str| chaos::nodes(text).map(Nodes))]
+        value_parser = |text: &str| chaos::nodes(text, &regions::of_all_clusters()).map(Nodes))]
     pub targets: Vec<Nodes>,
     /// Proceed even if a protected cluster loses its quorum
     #[arg(long)]
@@ -183,8 +183,8 @@ async fn resolve(
     action: Action,
     selectors: &[chaos::NodeSelector],
 ) -> Result<Vec<Option<NodeId>>, Failure> {
-    use chaos::NodeSelector::{All, Leader, Node};
-    if selectors.iter().any(|selector| !matches!(selector, All | Leader | Node(_))) {
+    use chaos::NodeSelector::{Leader, Node};
+    if selectors.iter().any(|selector| selector.needs_leader() && *selector != Leader) {
         let _progress = Progress::spinner(WAITING_FOR_LEADER);
         launch::wait_for_election(supervisor).await;
     }

@@ -3,7 +3,7 @@
 use crate::Global;
 use crate::failure::Failure;
 use kvraft_config::settings::{self, Change, Edit, EditError};
-use kvraft_config::{ClusterConfig, ClusterDirectory};
+use kvraft_config::{ClusterConfig, ClusterDirectory, Regions};
 use kvraft_supervisor::engine::{Engine, Feature};
 
 /// Variable with settings for every new cluster, separated by spaces.
@@ -100,9 +100,33 @@ pub fn for_up(
 ) -> Result<ClusterConfig, Failure> {
     if let Some(edit) = parse(settings)?.iter().find(|it| it.setting.change == Change::Never) {
         return Err(Failure::usage(format!("--set cannot choose `{}`", edit.key()))
-            .next("use the options --name, --nodes, --consensus and --transport"));
+            .next("use the options --name, --nodes, --regions, --consensus and --transport"));
     }
     set_all(config, engine, settings)
+}
+
+/// Gives a new cluster its regions, and election timeouts that fit them. Refuses other regions for
+/// an existing one. `settings` are the values of `--set`, which may change the round trips.
+pub fn spread(
+    config: &mut ClusterConfig,
+    regions: &Regions,
+    settings: &[String],
+    directory: &ClusterDirectory,
+) -> Result<(), Failure> {
+    config.regions = Some(regions.clone());
+    if ClusterConfig::read(&directory.cluster_toml()).is_ok_and(|old| old.regions != config.regions)
+    {
+        return Err(Failure::usage(format!(
+            "the cluster `{}` exists with other regions",
+            config.name
+        ))
+        .next("regions never change: start another cluster with --name"));
+    }
+    // The caller reports the settings that are wrong.
+    let mut given = settings.iter().filter_map(|setting| apply(config, setting).ok()?.round_trips);
+    let round_trips = given.next_back().unwrap_or_default();
+    config.timings.fit(regions, &round_trips);
+    Ok(())
 }
 
 /// Refuses an option that contradicts `--set`.

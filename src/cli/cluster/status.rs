@@ -13,7 +13,7 @@ use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format, Table};
 use kvraft_advice::Command;
 use kvraft_config::{
-    Address, ClusterDirectory, Durability, HostPort, SlowMotion, TlsMode, Transport,
+    Address, ClusterDirectory, Durability, HostPort, Region, SlowMotion, TlsMode, Transport,
 };
 use kvraft_consensus::roster::Member;
 use kvraft_consensus::{Algorithm, Capabilities};
@@ -58,8 +58,8 @@ state_hash, uptime_millis, log_bytes, segments, disk_full, ready, peers, voters,
 snapshot_index, snapshot_bytes, transfer_target, durability, build, faults, faults_version,
 last_member, snapshots_installed, links: peer, connected, sent_messages, sent_bytes, deliveries,
 delivery_micros, dropped, faulted, under_way; served: reads, writes, failed, commits,
-commit_micros), report_millis; engine (kvraft, etcd); pending_settings (keys). For an etcd, see
-`kvctl help docs real-etcd`")]
+commit_micros), report_millis; engine (kvraft, etcd); pending_settings (keys); network (with
+regions): regions, round_trips, nodes, clients. For an etcd, see `kvctl help docs real-etcd`")]
 pub struct Status {}
 
 pub fn job(command: Status) -> Job {
@@ -179,7 +179,9 @@ pub fn print_table(
     let columns = || (0..head.len()).filter(is_shown);
     let engine = engine::of_status(status);
     let has_versions = !engine.versions(status).is_empty();
-    let titles = columns().map(|at| head[at]).chain(has_versions.then_some("version"));
+    let has_regions = !status.network.is_unused();
+    let titles = columns().map(|at| head[at]).chain(has_regions.then_some("region"));
+    let titles = titles.chain(has_versions.then_some("version"));
     // Users name a node by its number. Only on other machines does its endpoint tell them more.
     let optional: &[&str] = match remote {
         Some(_) => &["applied", "pid", "keys", "up", "endpoint"],
@@ -194,7 +196,9 @@ pub fn print_table(
         let cells = row(status, node, output::escaped(client));
         let version = node.report.as_ref().and_then(|report| engine.version_of(report));
         let version = has_versions.then(|| output::escaped(version.unwrap_or("-")));
-        table.add_styled_row(columns().map(|at| cells[at].clone()).chain(version).collect());
+        let region = status.network.nodes.get(&node.node).map_or("-".to_owned(), Region::to_string);
+        let added = has_regions.then(|| output::escaped(region)).into_iter().chain(version);
+        table.add_styled_row(columns().map(|at| cells[at].clone()).chain(added).collect());
     }
     table.print()?;
     if let Some(remote) = remote {

@@ -16,7 +16,7 @@ use crate::output::{self, Format, Progress};
 use kvraft_advice::Advice;
 use kvraft_config::settings::{Edit, EditedFile};
 use kvraft_config::{
-    ClusterConfig, ClusterDirectory, Durability, Home, LogFormat, MAX_NODES, SlowMotion,
+    ClusterConfig, ClusterDirectory, Durability, Home, LogFormat, MAX_NODES, Regions, SlowMotion,
     TimeoutMode, TlsMode, Transport,
 };
 use kvraft_consensus::{Algorithm, FaultModel};
@@ -41,6 +41,7 @@ Examples:
   kvctl cluster up                      five nodes
   kvctl cluster up -n 3 --name small
   kvctl cluster up -n 5 --transport tcp
+  kvctl cluster up --regions eu=2,us=2,ap=1
   kvctl cluster up --consensus bft      four nodes, of which one may lie
   kvctl cluster up --engine etcd        a real etcd instead of kvraft
   kvctl cluster up --tls                with its own certificate authority
@@ -56,6 +57,10 @@ pub struct Up {
     #[arg(short, long, value_name = "N",
           value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_NODES)))]
     pub nodes: Option<u32>,
+    /// Regions with their numbers of nodes (for a new cluster); the links between them get typical
+    /// delays, which the setting round_trips changes
+    #[arg(long, value_name = "NAME=N[,...]", conflicts_with = "nodes")]
+    pub regions: Option<Regions>,
     /// Consensus algorithm (for a new cluster; default: raft); bft tolerates nodes that lie, and
     /// has four nodes by default
     #[arg(long, value_name = "raft|bft")]
@@ -127,7 +132,7 @@ pub async fn run(global: &Global, command: Up) -> CommandResult {
         false => None,
     };
     let wanted = RequestedSettings {
-        nodes: command.nodes,
+        nodes: command.regions.as_ref().map(Regions::nodes).or(command.nodes),
         consensus: command.consensus,
         transport: command.transport,
         durability: command.durability,
@@ -144,8 +149,11 @@ pub async fn run(global: &Global, command: Up) -> CommandResult {
         },
     };
     let algorithm = command.consensus.unwrap_or_default();
-    let nodes = initial_nodes(command.nodes, algorithm, launch::DEFAULT_NODES)?;
+    let nodes = initial_nodes(wanted.nodes, algorithm, launch::DEFAULT_NODES)?;
     let mut config = new_config(global, nodes)?;
+    if let Some(regions) = &command.regions {
+        settings::spread(&mut config, regions, &command.settings, &directory)?;
+    }
     if let Some(mode) = command.timeouts {
         check_has_timeout_modes(&directory, &command.engine, algorithm)?;
         config.timeouts = mode;

@@ -34,6 +34,7 @@ const HEAD_BYTES: u64 = 16 << 10;
 pub enum FileKind {
     History,
     Report,
+    Summary,
     Junit,
     Scenario,
     Simulation,
@@ -53,6 +54,7 @@ impl FileKind {
         let (name, start, mark) = match self {
             FileKind::History => ("history", "{", "\"process\":"),
             FileKind::Report => ("report", "<!doctype html>", "<title>kvraft "),
+            FileKind::Summary => ("summary", "# ", "(`kvctl chaos run`, "),
             FileKind::Junit => ("JUnit report", "<?xml", "<testsuite"),
             FileKind::Scenario => ("scenario", "", "\nteaches = "),
             FileKind::Simulation => ("saved simulation", "{", "\"schedule\":"),

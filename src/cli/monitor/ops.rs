@@ -165,7 +165,7 @@ async fn run(global: &Global, command: Ops) -> CommandResult {
 }
 
 impl Up {
-    fn request(&self) -> Result<MonitoringRequest, Failure> {
+    pub fn request(&self) -> Result<MonitoringRequest, Failure> {
         let prometheus = match &self.prometheus {
             Some(named) => find_program(named).ok_or_else(|| program_not_found(named))?,
             None => find_program(Path::new("prometheus")).ok_or_else(|| {

@@ -16,7 +16,7 @@ use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format};
 use kvraft_ca::CertificateName;
 use kvraft_chaos::client::check_client_name;
-use kvraft_config::ClusterDirectory;
+use kvraft_config::{ClusterDirectory, Region, Regions};
 use kvraft_control::named_clients;
 use kvraft_etcd_client::{Client, Options};
 use kvraft_net::tls::{Credentials, TlsFiles};
@@ -44,6 +44,9 @@ pub struct Env {
     /// Print endpoints that belong to this client, so that `kvctl chaos client` can single it out
     #[arg(long, value_name = "NAME", value_parser = check_client_name)]
     pub client: Option<String>,
+    /// Move that client to a region: its connections get the delays and cuts of the region's nodes
+    #[arg(long, value_name = "NAME", requires = "client")]
+    pub region: Option<Region>,
 }
 
 #[derive(Serialize)]
@@ -64,6 +67,11 @@ async fn run(global: &Global, command: Env) -> CommandResult {
             ));
         }
         let supervisor = global.cluster().supervisor().await?;
+        if let Some(region) = command.region {
+            let regions = supervisor.status().await?.network.regions;
+            Regions::check(regions.as_ref(), region).map_err(Failure::usage)?;
+            named_clients::place(&supervisor, name, region).await?;
+        }
         let ports = named_clients::add_by_node(&supervisor, name).await?;
         let status = supervisor.status().await?;
         let ports: Vec<_> = voters(&status).filter_map(|it| ports.get(&it.node).copied()).collect();

@@ -174,7 +174,7 @@ impl Refill<'_> {
             .note("in production, remove --force-new-cluster before this member restarts");
         let mut added = Vec::new();
         while added.len() < self.nodes {
-            let joined = add_node(cluster, &supervisor, None, false, timeout).await;
+            let joined = add_node(cluster, &supervisor, None, None, false, timeout).await;
             let joined = joined.map_err(|error| self.unfinished(error, added.len()))?;
             added.push(joined.node);
             commands.extend(joined.commands);

@@ -3,6 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::{Notify, OnceCell, Semaphore};
 
@@ -19,7 +20,7 @@ use kvraft_chaos::client::{ClientFaultKind, Direction, Method};
 use kvraft_config::ClusterDirectory;
 use kvraft_config::etcd::settings_file;
 use kvraft_control::call_record::{CallRecord, unix_micros};
-use kvraft_control::relay::{ClientTraffic, RelayConfig, calls_file};
+use kvraft_control::relay::{ClientTraffic, RegionLink, RelayConfig, calls_file};
 use kvraft_types::NodeId;
 
 /// Maximum number of open connections of one client.
@@ -87,6 +88,23 @@ impl Client {
             connections: Semaphore::new(MAX_CONNECTIONS),
             links: RefCell::default(),
         })
+    }
+
+    /// Returns the way from the client's region to a node.
+    pub fn region_link(&self, node: NodeId) -> RegionLink {
+        let links = &self.shared.config.borrow().links;
+        links.get(&self.name).and_then(|links| links.get(&node)).copied().unwrap_or_default()
+    }
+
+    /// Returns the time that the delays of a link add to a call, which the relay does not see.
+    pub fn round_trip(&self, node: NodeId) -> Duration {
+        let faults =
+            [Direction::Requests, Direction::Responses].map(|way| self.faults.on_link(node, way));
+        let delays = faults.iter().flatten().map(|fault| match fault.kind() {
+            ClientFaultKind::Delay { millis } => Duration::from_millis(millis),
+            _ => Duration::ZERO,
+        });
+        self.region_link(node).delay * 2 + delays.sum::<Duration>()
     }
 
     fn add_link(&self, control: &Rc<LinkControl>) {

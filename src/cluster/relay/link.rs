@@ -69,9 +69,11 @@ impl Link {
     pub async fn admit(&self, direction: Direction, arrived: Instant, bytes: usize) -> usize {
         let (mut changes, start) = (self.client.faults.changes.subscribe(), Instant::now());
         loop {
-            let mut is_cut = self.client.shared.config.borrow().paused.contains(&self.node)
+            let region_link = self.client.region_link(self.node);
+            let mut is_cut = region_link.is_cut
+                || self.client.shared.config.borrow().paused.contains(&self.node)
                 || self.control.silenced_by.get().is_some();
-            let (mut due, mut rate) = (arrived, u64::MAX);
+            let (mut due, mut rate) = (arrived + region_link.delay, u64::MAX);
             for active in self.client.faults.on_link(self.node, direction) {
                 match active.kind() {
                     ClientFaultKind::Cut => is_cut = true,
@@ -86,6 +88,7 @@ impl Link {
             let bytes = (bytes as u64).min(rate.div_ceil(PIECES_PER_SECOND));
             let due = due.max(start) + Duration::from_micros(bytes * 1_000_000 / rate);
             if is_cut {
+                let _held = (bytes > 0).then(|| HeldBytes::new(&self.client));
                 let _ = changes.changed().await;
             } else if due == start || timeout_at(due, changes.changed()).await.is_err() {
                 return bytes as usize;
@@ -101,6 +104,22 @@ impl Link {
         to: impl AsyncWrite + Unpin,
     ) -> io::Result<()> {
         carry(from, to, async |arrived, bytes| self.admit(direction, arrived, bytes).await).await
+    }
+}
+
+/// Bytes behind a cut, which the client's traffic counts for as long as this value exists.
+struct HeldBytes<'c>(&'c Client);
+
+impl HeldBytes<'_> {
+    fn new(client: &Client) -> HeldBytes<'_> {
+        client.traffic.borrow_mut().held += 1;
+        HeldBytes(client)
+    }
+}
+
+impl Drop for HeldBytes<'_> {
+    fn drop(&mut self) {
+        self.0.traffic.borrow_mut().held -= 1;
     }
 }
 

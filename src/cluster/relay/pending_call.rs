@@ -13,7 +13,7 @@ use http::header::{CONTENT_LENGTH, TRANSFER_ENCODING};
 use http::request::Parts as Head;
 use http_body_util::Full;
 use tokio::sync::oneshot;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
 use tonic::body::Body;
 
@@ -27,6 +27,7 @@ use crate::wire::{Codec, Reply};
 use kvraft_chaos::client::{ClientFaultKind, Method, TransientError};
 use kvraft_control::call_record::CallRecord;
 use kvraft_grpc::proxy::timed_out;
+use kvraft_types::NodeId;
 
 /// Call whose request may go to the node.
 pub struct PendingCall {
@@ -208,6 +209,10 @@ impl HeldWrite {
 struct PendingRecord {
     client: Rc<Client>,
     record: Option<Box<CallRecord>>,
+    node: NodeId,
+    began: Instant,
+    has_met_fault: bool,
+    is_served: bool,
 }
 
 impl PendingRecord {
@@ -218,15 +223,25 @@ impl PendingRecord {
             client.shared.recorder.describe(record, call, request);
             record.error = Some("the client gave up".to_owned());
         }
-        PendingRecord { client, record }
+        let node = connection.node;
+        PendingRecord {
+            client,
+            record,
+            node,
+            began: Instant::now(),
+            has_met_fault: false,
+            is_served: false,
+        }
     }
 
     fn fire(&mut self, claim: &mut Claim) {
         claim.fire();
+        self.has_met_fault = true;
         self.record.iter_mut().for_each(|it| it.fault = Some(claim.active.fault.id));
     }
 
     fn finish(mut self, answer: Result<&Bytes, &Status>) {
+        self.is_served = answer.is_ok() && !self.has_met_fault;
         if let Some(record) = &mut self.record {
             record.error = answer.err().map(|status| status.message().to_owned());
             record.is_lost = answer.is_ok() && record.fault.is_some();
@@ -237,6 +252,8 @@ impl PendingRecord {
 
 impl Drop for PendingRecord {
     fn drop(&mut self) {
+        let latency = self.began.elapsed() + self.client.round_trip(self.node);
+        self.client.traffic.borrow_mut().count_call(latency, !self.is_served);
         if let Some(record) = self.record.take() {
             self.client.shared.recorder.write(*record);
         }

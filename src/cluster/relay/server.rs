@@ -84,7 +84,8 @@ impl Relay {
                 }
                 faults.push(fault);
             }
-            if config.paused != self.shared.config.borrow().paused {
+            let old = self.shared.config.borrow();
+            if config.paused != old.paused || config.links.get(name) != old.links.get(name) {
                 client.faults.changes.notify();
             }
         }
@@ -100,8 +101,10 @@ impl Relay {
         let _ = timeout(TIMEOUT, futures::future::join_all(removed)).await;
         self.shared.recorder.flush();
         report.faults = faults.iter().map(|fault| fault.report()).collect();
-        let traffic =
-            self.clients.iter().map(|(name, client)| (name.clone(), *client.traffic.borrow()));
+        let traffic = self
+            .clients
+            .iter()
+            .map(|(name, client)| (name.clone(), client.traffic.borrow().clone()));
         report.clients = traffic.collect();
         report
     }

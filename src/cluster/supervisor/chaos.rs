@@ -324,7 +324,7 @@ impl Faults {
         }
         if !expired.is_empty() && self.cluster.remote.is_none() {
             self.effects.end(&expired);
-            self.broadcast_in_background();
+            self.distributor.broadcast_in_background();
         }
     }
 
@@ -339,7 +339,7 @@ impl Faults {
             self.cluster.state_mut().chaos.version += 1;
             self.cluster.mark_dirty();
             self.effects.end(&ended);
-            self.broadcast_in_background();
+            self.distributor.broadcast_in_background();
         }
     }
 
@@ -351,11 +351,6 @@ impl Faults {
                 client::follow_partition(fault, partition);
             }
         }
-    }
-
-    fn broadcast_in_background(&self) {
-        let distributor = self.distributor.clone();
-        tokio::task::spawn_local(async move { distributor.broadcast_faults(&[]).await });
     }
 
     /// Ends the faults with these ids, or all faults. Fails if one of them does not exist.
@@ -426,6 +421,7 @@ impl Faults {
             updates.borrow_and_update();
             let now = steady_millis();
             self.end_finished_faults();
+            self.distributor.follow_network(members != self.nodes.ids());
             // A supervisor for other machines may not know all of their nodes.
             if self.cluster.remote.is_none() && members != self.nodes.ids() {
                 members = self.nodes.ids();

@@ -160,6 +160,7 @@ impl Supervisor {
             ClientsRequest::AddAt { name, first_port } => {
                 json!(clients.add_at(&name, first_port).await?)
             }
+            ClientsRequest::Place { name, region } => json!(clients.place(&name, region).await?),
             ClientsRequest::RelayApiServer(address) => {
                 json!(clients.relay_api_server(address).await?)
             }

@@ -57,6 +57,27 @@ impl FaultDistributor {
         }
     }
 
+    /// Keeps the normal delays in step with the settings and the members.
+    pub fn follow_network(self: &Rc<Self>, have_members_changed: bool) {
+        let config = self.cluster.config();
+        let mut network = self.cluster.state().chaos.network.clone();
+        network.regions.clone_from(&config.regions);
+        network.round_trips = config.round_trips.clone().unwrap_or_default();
+        network.follow_members(&self.nodes.ids());
+        let chaos = &mut self.cluster.state_mut().chaos;
+        if network != chaos.network || (have_members_changed && !network.is_unused()) {
+            chaos.network = network;
+            chaos.version += 1;
+            self.cluster.mark_dirty();
+            self.broadcast_in_background();
+        }
+    }
+
+    pub fn broadcast_in_background(self: &Rc<Self>) {
+        let this = self.clone();
+        tokio::task::spawn_local(async move { this.broadcast_faults(&[]).await });
+    }
+
     /// Sends `id` its list again if its status reports an older version.
     pub fn resend_faults_if_stale(self: &Rc<Self>, id: NodeId) {
         let version = self.cluster.state().chaos.version;

@@ -6,9 +6,9 @@ use std::net::SocketAddr;
 use serde::{Deserialize, Serialize};
 
 use kvraft_chaos::client::ClientFault;
-use kvraft_chaos::{Effects, Fault, FaultId, FaultTable};
+use kvraft_chaos::{Effects, Fault, FaultId, FaultTable, Network};
 use kvraft_config::steady_clock::{steady_millis, to_calendar};
-use kvraft_control::relay::{Ports, Recording};
+use kvraft_control::relay::{Ports, Recording, RegionLink};
 use kvraft_process::Identity;
 use kvraft_types::NodeId;
 
@@ -22,6 +22,8 @@ pub(super) struct ChaosState {
     pub version: u64,
     pub faults: Vec<Fault>,
     pub guards: Vec<GuardRecord>,
+    #[serde(skip_serializing_if = "Network::is_unused")]
+    pub network: Network,
     /// Number of node starts so far. The difference of two values is the number of starts in
     /// between.
     pub starts: u64,
@@ -111,9 +113,25 @@ impl ChaosState {
         (last.until_millis.is_some() && self.controls(id, pauses)).then(|| guard(last, None))
     }
 
-    /// Returns the part of the faults that `id` enforces.
+    /// Returns the part of the faults and of the normal delays that `id` enforces.
     pub fn table_of(&self, id: NodeId) -> FaultTable {
-        Fault::table(self.version, &self.faults, id)
+        let mut table = Fault::table(self.version, &self.faults, id);
+        table.faults.extend(self.network.table_entries(id));
+        table
+    }
+
+    /// Returns the links of each named client that lives in a region.
+    pub fn client_links(&self) -> BTreeMap<String, BTreeMap<NodeId, RegionLink>> {
+        let network = &self.network;
+        let now = steady_millis();
+        let link = |client: &str, to: NodeId| {
+            let is_cut =
+                |from| Fault::table(0, &self.faults, from).policy(to, now).passes_nothing();
+            let delay = network.delay(network.clients.get(client), to);
+            (to, RegionLink { delay, is_cut: network.cuts_off(client, to, is_cut) })
+        };
+        let links = |client| network.nodes.keys().map(|to| link(client, *to)).collect();
+        network.clients.keys().map(|client| (client.clone(), links(client))).collect()
     }
 
     /// True if an active fault slows `id` down.

@@ -34,7 +34,7 @@ use super::node_actions::START_TIMEOUT;
 use super::nodes::{Nodes, SupervisedNode};
 use super::refusal::Refusal;
 use super::tls::ClusterTls;
-use kvraft_config::MAX_NODES;
+use kvraft_config::{MAX_NODES, Region, Regions};
 use kvraft_consensus::MembershipChange::{self, AddLearner, Promote, Remove};
 use kvraft_consensus::roster::{Absence, Change, MemberRole};
 use kvraft_control::{EventKind, MembershipIntent, NodeStatus, State};
@@ -96,17 +96,22 @@ impl Membership {
     pub async fn member_add(
         &self,
         node: Option<NodeId>,
+        region: Option<Region>,
         learner: bool,
         timeout: Duration,
     ) -> Result<NodeId, GoalError> {
         self.refuse_if_remote()?;
+        if let Some(region) = region {
+            Regions::check(self.cluster.config().regions.as_ref(), region)
+                .map_err(Refusal::Passed)?;
+        }
         let deadline = TokioInstant::now() + timeout;
         let _turn = self.take_turn(deadline).await?;
         let joins = |id: &NodeId| self.nodes.standing(*id) == MembershipIntent::Joining;
         let id = match node.or_else(|| self.nodes.ids().into_iter().find(joins)) {
             Some(id) if self.nodes.state_of(id).is_none() => Err(self.cluster.no_such_node(id))?,
             Some(id) => id,
-            None => self.create_node(deadline).await?,
+            None => self.create_node(region, deadline).await?,
         };
         match self.nodes.standing(id) {
             MembershipIntent::Leaving => return Err(Refusal::BeingRemoved(id).into()),
@@ -193,7 +198,11 @@ impl Membership {
     }
 
     /// Creates the record of a new node.
-    async fn create_node(&self, deadline: TokioInstant) -> Result<NodeId, GoalError> {
+    async fn create_node(
+        &self,
+        region: Option<Region>,
+        deadline: TokioInstant,
+    ) -> Result<NodeId, GoalError> {
         if self.nodes.table.borrow().len() >= MAX_NODES as usize {
             return Err(Refusal::TooManyNodes { limit: MAX_NODES }.into());
         }
@@ -208,6 +217,7 @@ impl Membership {
         let mut state = self.cluster.state().clone();
         let id = state.reserve(&self.cluster.directory, above).map_err(Refusal::passed)?;
         assign_chosen_ports(&self.cluster.directory, &mut state, id)?;
+        state.chaos.network.nodes.extend(region.map(|region| (id, region)));
         *self.cluster.state_mut() = state;
         let node = SupervisedNode::of(&self.cluster.state().nodes[&id], &self.cluster.config());
         self.nodes.table.borrow_mut().insert(id, node);

@@ -24,6 +24,7 @@ use crate::tls::ClusterTls;
 use kvraft_chaos::FaultId;
 use kvraft_chaos::client::{ClientFault, check_client_name};
 use kvraft_config::steady_clock::steady_millis;
+use kvraft_config::{Region, Regions};
 use kvraft_control::named_clients::ClientsStatus;
 use kvraft_control::relay::{API_SERVER, ClientTraffic, Ports, RelayConfig};
 use kvraft_control::{Cause, EventKind, State};
@@ -59,6 +60,15 @@ impl NamedClients {
     /// Creates a client unless it exists, and returns its port for the API server.
     pub async fn add_to_api_server(&self, name: &str) -> Result<Option<SocketAddr>, Refusal> {
         Ok(self.open_ports(name).await?.remove(&API_SERVER))
+    }
+
+    /// Creates a client unless it exists, and moves it to a region.
+    pub async fn place(&self, name: &str, region: Region) -> Result<(), Refusal> {
+        Regions::check(self.cluster.config().regions.as_ref(), region).map_err(Refusal::Passed)?;
+        self.open_ports(name).await?;
+        self.cluster.state_mut().chaos.network.clients.insert(name.to_owned(), region);
+        self.cluster.save().await;
+        self.sync().await.map(drop)
     }
 
     pub async fn relay_api_server(&self, address: SocketAddr) -> Result<(), Refusal> {
@@ -176,6 +186,7 @@ impl NamedClients {
             nodes,
             paused: self.nodes.in_state(State::Paused),
             clients: state.clients.ports.clone(),
+            links: state.chaos.client_links(),
             faults: state.clients.active().cloned().collect(),
             token: self.token.borrow().clone(),
             tls: self.tls.settings.get(),

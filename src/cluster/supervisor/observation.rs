@@ -44,6 +44,7 @@ impl Leadership {
         status.retired = retired(&state);
         status.faults = faults.try_into().unwrap_or(u32::MAX);
         status.slow = self.cluster.config().timings.slow;
+        status.network = state.chaos.network.clone();
         status.build = VERSION.to_owned();
         status.active_faults = visible().cloned().collect();
         let without_data = table.iter().filter(|(_, node)| node.has_lost_data);

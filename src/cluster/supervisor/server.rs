@@ -124,7 +124,9 @@ impl supervisor::Server for SupervisorService {
         let params = params.get()?;
         let (node, learner) = (optional_node(params.get_node()), params.get_learner());
         let timeout = timeout(params.get_timeout_millis());
-        match self.0.membership.member_add(node, learner, timeout).await {
+        let region = Some(params.get_region()?.to_str()?).filter(|name| !name.is_empty());
+        let region = region.map(str::parse).transpose().map_err(capnp::Error::failed)?;
+        match self.0.membership.member_add(node, region, learner, timeout).await {
             Ok(node) => results.get().set_node(node.0),
             Err(GoalError::Refused(why)) => {
                 results.get().set_refusal_kind(why.kind().name());

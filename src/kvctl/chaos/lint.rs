@@ -9,8 +9,10 @@ use kvraft_cli::Global;
 use kvraft_cli::common::job::{Job, Needs};
 use kvraft_cli::failure::{CommandResult, Exit, Failure};
 use kvraft_cli::output::{self, Format};
-use kvraft_scenario::{Diagnostic, Scenario, Source, read};
-use kvraft_sim::scenario_runner::faults::unsupported_steps;
+use kvraft_manual::Book;
+use kvraft_scenario::expectation::Expectation;
+use kvraft_scenario::{Diagnostic, Scenario, Source};
+use kvraft_sim::scenario_runner::support::{rehearsal, unsupported_steps};
 use kvraft_text::limited;
 
 /// Check scenario files and report their errors
@@ -26,8 +28,8 @@ Examples:
 
 Exit codes: 0 all scenarios are valid, 2 at least one is invalid.
 
-JSON fields: schema_version, files (each: file, name, simulated: whether the simulator can run it;
-mistakes: line, column, what, help)")]
+JSON fields: schema_version, files (each: file, name, simulated: whether the simulator runs all of
+it; mistakes: line, column, what, help)")]
 pub struct Lint {
     /// Scenario files to check
     #[arg(required = true, value_name = "FILE")]
@@ -41,7 +43,7 @@ const MAX_BYTES: u64 = 1 << 20;
 struct LintResult {
     file: String,
     name: Option<String>,
-    /// True if the simulator can run the scenario.
+    /// True if the simulator runs the whole scenario.
     simulated: bool,
     mistakes: Vec<DiagnosticJson>,
 }
@@ -66,6 +68,7 @@ fn run(global: &Global, command: &Lint) -> CommandResult {
         let source = Source { name: &name, text: &text };
         let read = read(source);
         let unsupported = read.as_ref().map(unsupported_steps).unwrap_or_default();
+        let skipped = read.clone().map(|scenario| rehearsal(scenario).skipped).unwrap_or_default();
         let (scenario, mistakes) = match read {
             Ok(scenario) => (Some(scenario.name), Vec::new()),
             Err(mistakes) => (None, mistakes),
@@ -74,6 +77,9 @@ fn run(global: &Global, command: &Lint) -> CommandResult {
             match &scenario {
                 Some(scenario) if unsupported.is_empty() => {
                     output::line(format!("{name}: {scenario} is valid"))?;
+                    for skipped in &skipped {
+                        output::line(format!("  the simulator skips {skipped}"))?;
+                    }
                 }
                 Some(scenario) => {
                     output::line(format!("{name}: {scenario} is valid, but"))?;
@@ -88,7 +94,7 @@ fn run(global: &Global, command: &Lint) -> CommandResult {
             DiagnosticJson { line: position.line, column: position.column, what, help }
         };
         let mistakes = mistakes.into_iter().map(to_json).collect();
-        let simulated = scenario.is_some() && unsupported.is_empty();
+        let simulated = scenario.is_some() && unsupported.is_empty() && skipped.is_empty();
         linted.push(LintResult { file: name.clone(), name: scenario, simulated, mistakes });
     }
     let wrong = |linted: &&LintResult| !linted.mistakes.is_empty();
@@ -103,10 +109,28 @@ fn run(global: &Global, command: &Lint) -> CommandResult {
     Ok(if is_wrong { Exit::Usage as u8 } else { 0 })
 }
 
-/// Reads a scenario, and rejects it if `refusals` returns errors.
+/// Parses a scenario, and checks that its alerts exist.
+fn read(source: Source<'_>) -> Result<Scenario, Vec<Diagnostic>> {
+    let scenario = kvraft_scenario::read(source)?;
+    let known = || Book::Runbooks.pages().into_iter().flat_map(|page| page.alerts).copied();
+    let errors =
+        Vec::from_iter(scenario.expected().filter_map(|(_, expected)| match &expected.what {
+            Expectation::Alert { name, .. } if known().all(|alert| alert != name) => {
+                let error =
+                    Diagnostic::new(expected.at.clone(), format!("there is no alert `{name}`"));
+                let mut guess = error.near(name, known());
+                guess.help.get_or_insert("`kvctl help runbook` lists the alerts".to_owned());
+                Some(guess)
+            }
+            _ => None,
+        }));
+    if errors.is_empty() { Ok(scenario) } else { Err(errors) }
+}
+
+/// Reads a scenario, and rejects it if `refusals` returns errors. That may also skip parts of it.
 pub fn load(
     path: &Path,
-    refusals: impl Fn(&Scenario) -> Vec<Diagnostic>,
+    refusals: impl Fn(&mut Scenario) -> Vec<Diagnostic>,
 ) -> Result<Scenario, Failure> {
     let name = path.display().to_string();
     let text = read_text(path)?;
@@ -115,8 +139,8 @@ pub fn load(
         Failure::usage(format!("{name} cannot be run\n{}", render_diagnostics(source, mistakes)))
             .next(Command::manual("scenarios").to_string())
     };
-    let scenario = read(source).map_err(|mistakes| refuse(&mistakes))?;
-    match refusals(&scenario).as_slice() {
+    let mut scenario = read(source).map_err(|mistakes| refuse(&mistakes))?;
+    match refusals(&mut scenario).as_slice() {
         [] => Ok(scenario),
         mistakes => Err(refuse(mistakes)),
     }

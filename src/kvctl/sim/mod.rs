@@ -21,7 +21,7 @@ use kvraft_known_bugs::KnownBug;
 use kvraft_sim::bug_search::WITH_MINORITY;
 use kvraft_sim::known_bug_search::seed_in;
 use kvraft_sim::saved_run::SavedRun;
-use kvraft_sim::scenario_runner::faults::unsupported_steps;
+use kvraft_sim::scenario_runner::support::{rehearsal, unsupported_steps};
 use kvraft_sim::{Algorithm, Report, Schedule, Simulate, SimulationOptions};
 
 /// Run whole clusters in a simulator, and check Raft's guarantees
@@ -182,13 +182,8 @@ impl Sim {
     fn plan(&self) -> Result<SimulationOptions, Failure> {
         let defaults = SimulationOptions::default();
         if let Some(path) = &self.scenario {
-            let scenario = crate::chaos::load(path, unsupported_steps)?;
-            for step in scenario.steps.iter().filter(|step| step.is_live_only) {
-                output::note(format!(
-                    "line {} is live only, and left out: {}",
-                    step.line, step.text
-                ));
-            }
+            let scenario = rehearsal(crate::chaos::load(path, |file| unsupported_steps(file))?);
+            scenario.skipped.iter().for_each(|skipped| output::note(format!("skipped {skipped}")));
             return Ok(kvraft_sim::swarm::options_for(scenario));
         }
         let duration = self.duration.unwrap_or(defaults.duration);

@@ -7,7 +7,7 @@ use kvraft_cli::common::output_files::{self, FileKind};
 use kvraft_cli::failure::Failure;
 use kvraft_scenario::write::steps_to_toml;
 use kvraft_scenario::{MAX_DURATION, Scenario};
-use kvraft_sim::scenario_runner::faults::unsupported_reason;
+use kvraft_sim::scenario_runner::support::unsupported_reason;
 use kvraft_trial::TrialRecording;
 
 /// Time after the last fault. A step that has had to wait can still begin in it.

@@ -2,7 +2,8 @@
 //! request in that of `kvctl`.
 
 use std::collections::BTreeMap;
-use std::{fmt, slice};
+use std::fmt;
+use std::path::{Component, Path};
 
 use super::admin_action::AdminAction;
 use super::command_line::{CommandLine, SelectorParser};
@@ -12,6 +13,7 @@ use super::spanned::SpannedText;
 use kvraft_chaos::catalog::{self, Body, Build, FaultCommand, LastingChange, ParsedFault, Values};
 use kvraft_chaos::client::ClientInjection;
 use kvraft_chaos::{FaultKind, FaultSpec, NodeSelector};
+use kvraft_config::Region;
 
 /// Action of a step.
 #[derive(Clone, Debug, PartialEq)]
@@ -71,6 +73,11 @@ pub enum AdminStep {
     /// Adds a node. It becomes a voter once it has caught up, unless it is to stay a learner.
     Add {
         learner: bool,
+        region: Option<Region>,
+    },
+    /// Removes a node, and then adds a voter in its region.
+    Replace {
+        node: NodeSelector,
     },
     Promote {
         node: NodeSelector,
@@ -86,27 +93,61 @@ pub enum AdminStep {
     Defragment {
         nodes: Vec<NodeSelector>,
     },
+    /// Changes settings, each written as `KEY=VALUE`.
+    Configure {
+        settings: Vec<String>,
+    },
+    /// Restarts the running nodes one after the other, which gives them the pending settings.
+    RestartCluster,
+    /// Saves a backup, by default in the cluster's directory.
+    Backup {
+        file: Option<String>,
+    },
+    /// Runs a shell command.
+    Run {
+        command: String,
+    },
+}
+
+impl AdminStep {
+    /// Returns true if the next step waits until this one has finished.
+    pub(crate) fn is_awaited(&self) -> bool {
+        use AdminStep::{Backup, Configure, Replace, RestartCluster, Run};
+        matches!(
+            self,
+            Replace { .. } | Configure { .. } | RestartCluster | Backup { .. } | Run { .. }
+        )
+    }
 }
 
 /// Formats the request as a step has it.
 impl fmt::Display for AdminStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (command, nodes): (_, &[_]) = match self {
-            AdminStep::Kill { nodes } => ("node kill", nodes),
-            AdminStep::Restart { nodes } => ("node restart", nodes),
-            AdminStep::Stop { nodes } => ("node stop", nodes),
-            AdminStep::Start { nodes } => ("node start", nodes),
-            AdminStep::Transfer { to } => ("leader transfer", to.as_slice()),
-            AdminStep::Add { learner: false } => ("member add", &[]),
-            AdminStep::Add { learner: true } => ("member add --learner", &[]),
-            AdminStep::Promote { node } => ("member promote", slice::from_ref(node)),
-            AdminStep::Remove { node } => ("member remove", slice::from_ref(node)),
-            AdminStep::Snapshot => ("snapshot now", &[]),
-            AdminStep::Compact => ("compact", &[]),
-            AdminStep::Defragment { nodes } => ("defrag", nodes),
+        let list = |nodes: &[NodeSelector]| {
+            Vec::from_iter(nodes.iter().map(ToString::to_string)).join(",")
         };
-        let nodes = Vec::from_iter(nodes.iter().map(ToString::to_string)).join(",");
-        f.write_str(format!("{command} {nodes}").trim_end())
+        let (command, objects) = match self {
+            AdminStep::Kill { nodes } => ("node kill", list(nodes)),
+            AdminStep::Restart { nodes } => ("node restart", list(nodes)),
+            AdminStep::Stop { nodes } => ("node stop", list(nodes)),
+            AdminStep::Start { nodes } => ("node start", list(nodes)),
+            AdminStep::Transfer { to } => ("leader transfer", list(to.as_slice())),
+            AdminStep::Add { learner, region } => (
+                if *learner { "member add --learner" } else { "member add" },
+                region.map(|region| format!("--region {region}")).unwrap_or_default(),
+            ),
+            AdminStep::Replace { node } => ("member replace", node.to_string()),
+            AdminStep::Promote { node } => ("member promote", node.to_string()),
+            AdminStep::Remove { node } => ("member remove", node.to_string()),
+            AdminStep::Snapshot => ("snapshot now", String::new()),
+            AdminStep::Compact => ("compact", String::new()),
+            AdminStep::Defragment { nodes } => ("defrag", list(nodes)),
+            AdminStep::Configure { settings } => ("config set", settings.join(" ")),
+            AdminStep::RestartCluster => ("cluster restart", String::new()),
+            AdminStep::Backup { file } => ("snapshot save", file.clone().unwrap_or_default()),
+            AdminStep::Run { command } => ("run", command.clone()),
+        };
+        f.write_str(format!("{command} {objects}").trim_end())
     }
 }
 
@@ -117,8 +158,12 @@ impl StepAction {
             StepAction::ClientFault(injection) => injection.lasting_change(),
             StepAction::Admin(AdminStep::Compact) => Some(LastingChange::LostHistory),
             StepAction::Admin(
-                AdminStep::Add { .. } | AdminStep::Promote { .. } | AdminStep::Remove { .. },
+                AdminStep::Add { .. }
+                | AdminStep::Replace { .. }
+                | AdminStep::Promote { .. }
+                | AdminStep::Remove { .. },
             ) => Some(LastingChange::Members),
+            StepAction::Admin(AdminStep::Configure { .. }) => Some(LastingChange::Settings),
             _ => None,
         }
     }
@@ -149,6 +194,15 @@ pub fn parse(text: SpannedText<'_>, reader: &mut SelectorParser) -> Result<StepA
         "snapshot" => admin(snapshot(line)?),
         "compact" => line.finish().map(|()| StepAction::Admin(AdminStep::Compact)),
         "defrag" => admin(defrag(line, reader)?),
+        "config" => admin(config(line)?),
+        "cluster" => {
+            line.subcommand("cluster", &["restart"])?;
+            line.finish().map(|()| StepAction::Admin(AdminStep::RestartCluster))
+        }
+        "run" => match text.text[verb.span().end - text.at..].trim() {
+            "" => Err(verb.error("the command is missing after this")),
+            command => admin(AdminStep::Run { command: command.to_owned() }),
+        },
         name if let Some(command) = catalog::commands().find(|it| it.is_called(name)) => {
             Ok(match fault(command, line, reader)? {
                 ParsedFault::Nodes(spec) => StepAction::Fault(spec),
@@ -156,8 +210,10 @@ pub fn parse(text: SpannedText<'_>, reader: &mut SelectorParser) -> Result<StepA
             })
         }
         unknown => {
-            let others =
-                ["heal", "node", "leader", "member", "snapshot", "compact", "defrag", "service"];
+            let others = [
+                "heal", "node", "leader", "member", "snapshot", "compact", "defrag", "config",
+                "cluster", "run", "service",
+            ];
             let all: Vec<_> = catalog::commands().map(|it| it.name).chain(others).collect();
             let error = verb.error(format!("`{unknown}` is not a valid action"));
             let mut guess = error.near(unknown, all.iter().copied());
@@ -241,13 +297,14 @@ fn leader(mut line: CommandLine<'_>, reader: &mut SelectorParser) -> Result<Admi
 }
 
 fn member(mut line: CommandLine<'_>, reader: &mut SelectorParser) -> Result<AdminStep, Diagnostic> {
-    let verb = line.subcommand("member", &["add", "promote", "remove"])?;
+    let verb = line.subcommand("member", &["add", "promote", "remove", "replace"])?;
     let request = match verb.text {
         "add" => {
             let learner = line.flag("--learner");
-            line.finish()?;
-            return Ok(AdminStep::Add { learner });
+            let region = line.option("--region")?.map(|name| reader.region(name)).transpose()?;
+            AdminStep::Add { learner, region }
         }
+        "replace" => AdminStep::Replace { node: reader.selector(line.expect("a node")?)? },
         "promote" => AdminStep::Promote { node: reader.selector(line.expect("a node")?)? },
         _ => AdminStep::Remove { node: reader.selector(line.expect("a node")?)? },
     };
@@ -256,7 +313,22 @@ fn member(mut line: CommandLine<'_>, reader: &mut SelectorParser) -> Result<Admi
 }
 
 fn snapshot(mut line: CommandLine<'_>) -> Result<AdminStep, Diagnostic> {
-    line.subcommand("snapshot", &["now"])?;
-    line.finish()?;
-    Ok(AdminStep::Snapshot)
+    if line.subcommand("snapshot", &["now", "save"])?.text == "now" {
+        return line.finish().map(|()| AdminStep::Snapshot);
+    }
+    let file = line.next_word();
+    // Somebody else may have written the scenario.
+    let is_plain = |part| matches!(part, Component::Normal(_) | Component::CurDir);
+    if let Some(file) = file
+        && (file.text.starts_with('-') || !Path::new(file.text).components().all(is_plain))
+    {
+        return Err(file.error("a step saves its backup only below the current directory"));
+    }
+    line.finish().map(|()| AdminStep::Backup { file: file.map(|file| file.text.to_owned()) })
+}
+
+fn config(mut line: CommandLine<'_>) -> Result<AdminStep, Diagnostic> {
+    line.subcommand("config", &["set"])?;
+    let settings = line.rest("KEY=VALUE")?.text.split_whitespace().map(str::to_owned).collect();
+    line.finish().map(|()| AdminStep::Configure { settings })
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use kvraft_config::Region;
 use kvraft_types::NodeId;
 
 /// The variants that an [`AdminStep`](crate::action::AdminStep) also has are described there.
@@ -18,6 +19,11 @@ pub enum AdminAction {
     },
     Add {
         learner: bool,
+        region: Option<Region>,
+    },
+    Replace {
+        node: NodeId,
+        region: Option<Region>,
     },
     Promote(NodeId),
     Remove(NodeId),
@@ -28,6 +34,10 @@ pub enum AdminAction {
         keep: u64,
     },
     Defragment(Vec<NodeId>),
+    Configure(Vec<String>),
+    RestartCluster,
+    Backup(Option<String>),
+    Run(String),
     /// Makes all nodes take a snapshot and discard the entries that it covers.
     DiscardLogs,
     /// Sends many writes to a node at once.

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::expectation::{Expectation, OperationKind};
+use super::calls::CallStatistics;
+use super::expectation::Expectation;
 use super::model::{ExpectationScope, Expected, Scenario};
 use super::timeline::{Answered, Timeline};
 use kvraft_text::units::short_duration;
@@ -78,7 +79,11 @@ fn evaluate_in_part(
     seen: &Timeline,
 ) -> (ExpectationResult, String) {
     let may_follow = match *what {
-        Expectation::Some { .. } | Expectation::Leads { .. } | Expectation::Voters { .. } => true,
+        Expectation::Some { .. }
+        | Expectation::Leads { .. }
+        | Expectation::Voters { .. }
+        | Expectation::Latency { .. }
+        | Expectation::Errors { .. } => true,
         Expectation::Elections { least, .. } => count_elections(&span, seen) < least,
         _ => false,
     };
@@ -135,7 +140,7 @@ fn evaluate_in_span(
             evaluate_deadline(first, within, &span, seen, "all members had caught up")
         }
         Expectation::GoOn { calls, gap } => {
-            let longest = longest_gap(calls, &span, seen);
+            let longest = seen.longest_gap(calls, &span);
             let (one, answered) = calls.words();
             let duration = short_duration(longest);
             let held = match longest <= gap {
@@ -188,6 +193,44 @@ fn evaluate_in_span(
                 None => (ExpectationResult::Unknown, "the voters are unknown".to_owned()),
             }
         }
+        Expectation::Alert { ref name, within } => {
+            let mut own = seen.alerts.periods.iter().filter(|alert| alert.name == *name);
+            let first =
+                own.find(|alert| alert.period.end > span.start).map(|alert| alert.period.start);
+            if first.is_some_and(|first| first < span.start) {
+                return (ExpectationResult::Unknown, "it was firing already".to_owned());
+            }
+            let result = evaluate_deadline(first, within, &span, seen, "it fired");
+            let is_in_time = result.0 == ExpectationResult::Yes;
+            evaluate_alerts(result, is_in_time, &(span.start..span.start + within), seen)
+        }
+        Expectation::NothingPages => {
+            let mut pages = seen.alerts.periods.iter().filter(|alert| alert.pages);
+            let page =
+                pages.find(|alert| alert.period.start < span.end && span.start < alert.period.end);
+            let measured = page.map_or("no page".to_owned(), |page| format!("{} paged", page.name));
+            evaluate_alerts((from_bool(page.is_none()), measured), page.is_some(), &span, seen)
+        }
+        Expectation::Latency { ref client, below } => evaluate_calls(
+            client.as_ref(),
+            &span,
+            seen,
+            |CallStatistics { calls, p99_seconds, .. }| {
+                let p99 = Duration::from_secs_f64(p99_seconds);
+                (p99 < below, format!("{} in {calls} calls", short_duration(p99)))
+            },
+        ),
+        Expectation::Errors { ref client, below } => evaluate_calls(
+            client.as_ref(),
+            &span,
+            seen,
+            |CallStatistics { calls, failed, .. }| {
+                (
+                    (failed as f64) < below * calls as f64,
+                    format!("{failed} of {calls} calls failed"),
+                )
+            },
+        ),
         Expectation::ReplicasEqual => from_option(seen.replicas_equal, "equal", "different"),
         Expectation::Verdict => from_option(seen.verdict, "linearizable, nothing lost", "violated"),
     }
@@ -222,160 +265,37 @@ fn evaluate_deadline(
     }
 }
 
-fn longest_gap(calls: OperationKind, span: &Range<Duration>, seen: &Timeline) -> Duration {
-    let answers = seen.answered.iter().filter(|it| it.calls == calls).map(|it| it.answered);
-    let mut times: Vec<Duration> = answers.filter(|at| span.contains(at)).collect();
-    times.push(span.start);
-    times.push(span.end);
-    times.sort_unstable();
-    let gaps = times.windows(2).map(|pair| pair[1].saturating_sub(pair[0]));
-    gaps.max().unwrap_or_default()
+/// Evaluates an expectation about alerts. Silence proves nothing while no Prometheus runs.
+fn evaluate_alerts(
+    (held, measured): (ExpectationResult, String),
+    has_fired: bool,
+    span: &Range<Duration>,
+    seen: &Timeline,
+) -> (ExpectationResult, String) {
+    match has_fired || seen.alerts.were_monitored(span) {
+        true => (held, measured),
+        false => (ExpectationResult::Unknown, "Prometheus did not run all the time".to_owned()),
+    }
+}
+
+/// Evaluates a bound on the calls of a named client, or else of the workload.
+fn evaluate_calls(
+    client: Option<&String>,
+    span: &Range<Duration>,
+    seen: &Timeline,
+    measure: impl Fn(CallStatistics) -> (bool, String),
+) -> (ExpectationResult, String) {
+    let samples = client.map_or(Some(&seen.calls), |name| seen.named_calls.get(name));
+    let statistics = CallStatistics::of(samples.map_or(&[], Vec::as_slice), span);
+    let (holds, measured) = measure(statistics);
+    match statistics {
+        CallStatistics { is_partly_hidden: true, calls, .. } if holds || calls == 0 => {
+            (ExpectationResult::Unknown, "a cut or a pause has hidden some calls".to_owned())
+        }
+        CallStatistics { calls: 0, .. } => (ExpectationResult::Unknown, "no calls".to_owned()),
+        _ => (from_bool(holds), measured),
+    }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use kvraft_types::NodeId;
-
-    fn secs(seconds: u64) -> Duration {
-        Duration::from_secs(seconds)
-    }
-
-    /// Run of ten seconds, with a fault from 2 to 6 s during which no write is acknowledged before
-    /// 4 s.
-    fn seen() -> Timeline {
-        let write =
-            |at| Answered { calls: OperationKind::Writes, called: secs(at), answered: secs(at) };
-        Timeline {
-            lasted: secs(10),
-            steps: vec![(Some(secs(2)), Some(secs(6)))],
-            answered: [0, 1, 4, 5, 6, 7, 8, 9].map(write).into(),
-            elections: vec![(secs(3), NodeId(2))],
-            leaders: vec![
-                (secs(0), Some(NodeId(1))),
-                (secs(2), None),
-                (secs(3), Some(NodeId(2))),
-                (secs(8), None),
-            ],
-            ready: vec![(secs(0), true), (secs(2), false), (secs(7), true)],
-            voters: vec![(secs(0), 5)],
-            momentary: Default::default(),
-            replicas_equal: Some(true),
-            verdict: None,
-        }
-    }
-
-    fn check(text: &str, of: ExpectationScope) -> (ExpectationResult, String) {
-        let word = crate::spanned::SpannedText { text, at: 0 };
-        let what = crate::expectation::parse(word).unwrap();
-        let seen = seen();
-        evaluate_in_span(&what, seen.span(of).unwrap(), &seen)
-    }
-
-    #[test]
-    fn events_after_the_run_are_ignored() {
-        let late = Answered { calls: OperationKind::Reads, called: secs(5), answered: secs(11) };
-        let mut seen = Timeline { answered: vec![late], ..seen() };
-        let resume = Expectation::Resume { calls: OperationKind::Reads, within: secs(9) };
-        assert_eq!(
-            evaluate_in_span(&resume, secs(4)..secs(6), &seen).0,
-            ExpectationResult::Unknown
-        );
-        let resume = Expectation::Resume { calls: OperationKind::Reads, within: secs(5) };
-        assert_eq!(evaluate_in_span(&resume, secs(4)..secs(6), &seen).0, ExpectationResult::No);
-        // A fault that outlasts the run, and the period after it.
-        seen.steps = vec![(Some(secs(9)), Some(secs(12)))];
-        assert_eq!(seen.span(ExpectationScope::Step(0)), Some(secs(9)..secs(10)));
-        assert_eq!(seen.span(ExpectationScope::After(0)), None);
-    }
-
-    #[test]
-    fn a_fault_that_the_end_of_the_run_cuts_short_proves_no_absence() {
-        let text = "name = \"late\"\nteaches = \"Something.\"\nnodes = 3\nlasts = \"10s\"\n\
-                    expect = \"the verdict holds\"\n\
-                    [[step]]\nwhen = \"20 writes\"\ndo = \"isolate leader\"\nfor = \"4s\"\n\
-                    expect = [\"at least 1 election\", \"no write is acknowledged\"]\n";
-        let scenario = crate::read(crate::Source { name: "late.toml", text }).unwrap();
-        let results = |begun, ended| {
-            let seen = Timeline { steps: vec![(Some(secs(begun)), Some(secs(ended)))], ..seen() };
-            let findings = evaluate(&scenario, &seen);
-            (findings[0].held, findings[1].held)
-        };
-        assert_eq!(results(5, 9), (ExpectationResult::No, ExpectationResult::No));
-        assert_eq!(results(9, 10), (ExpectationResult::Unknown, ExpectationResult::No));
-    }
-
-    #[test]
-    fn an_interrupted_run_breaks_only_what_the_rest_could_not_have_mended() {
-        let text = "name = \"long\"\nteaches = \"Something.\"\nnodes = 3\nlasts = \"60s\"\n\
-                    expect = [\"at least 2 elections\", \"4 voters\", \"no election\"]\n\
-                    [[step]]\ndo = \"isolate leader\"\nfor = \"4s\"\n";
-        let scenario = crate::read(crate::Source { name: "long.toml", text }).unwrap();
-        let results = |lasted| {
-            let findings = evaluate(&scenario, &Timeline { lasted: secs(lasted), ..seen() });
-            Vec::from_iter(findings.iter().map(|finding| finding.held.to_string()))
-        };
-        assert_eq!(results(10), ["unknown", "unknown", "NO"]);
-        assert_eq!(results(60), ["NO", "NO", "NO"]);
-    }
-
-    #[test]
-    fn each_expectation_is_checked_over_its_period() {
-        let whole = ExpectationScope::Whole;
-        let during = ExpectationScope::Step(0);
-        let after = ExpectationScope::After(0);
-        for (text, of, held, measured) in [
-            (
-                "writes resume within 2s",
-                during,
-                ExpectationResult::Yes,
-                "the first write was acknowledged after 2.0s",
-            ),
-            (
-                "writes resume within 1s",
-                during,
-                ExpectationResult::No,
-                "the first write was acknowledged after 2.0s",
-            ),
-            (
-                "reads resume within 9s",
-                during,
-                ExpectationResult::Unknown,
-                "not in the 8.0s until the end",
-            ),
-            (
-                "reads resume within 3s",
-                during,
-                ExpectationResult::No,
-                "not in the 8.0s until the end",
-            ),
-            ("writes never stop for 2s", during, ExpectationResult::Yes, "acknowledged: 2.0s"),
-            ("writes never stop for 2s", whole, ExpectationResult::No, "acknowledged: 3.0s"),
-            (
-                "no write is acknowledged",
-                during,
-                ExpectationResult::No,
-                "2 writes called in that time",
-            ),
-            ("no read is answered", whole, ExpectationResult::Yes, "0 reads called in that time"),
-            ("at least 3 writes", after, ExpectationResult::Yes, "4 writes were acknowledged"),
-            ("no election", whole, ExpectationResult::No, "1 election"),
-            ("no election", after, ExpectationResult::Yes, "0 elections"),
-            ("a new leader within 1s", during, ExpectationResult::Yes, "after 1.0s"),
-            ("node 2 leads", during, ExpectationResult::Yes, "node 2 leads"),
-            ("node 1 leads", during, ExpectationResult::No, "node 2 leads"),
-            ("node 2 leads", whole, ExpectationResult::No, "no node leads"),
-            ("writes never stop for 4s", during, ExpectationResult::Unknown, "acknowledged: 2.0s"),
-            ("node 2 is not elected", whole, ExpectationResult::No, "it was elected at 3.0s"),
-            ("node 2 is not elected", after, ExpectationResult::Yes, "it was not elected"),
-            ("ready within 1s", after, ExpectationResult::Yes, "after 1.0s"),
-            ("ready within 4s", during, ExpectationResult::No, "after 5.0s"),
-            ("5 voters", whole, ExpectationResult::Yes, "5 voters"),
-            ("all replicas are equal", whole, ExpectationResult::Yes, "equal"),
-            ("the verdict holds", whole, ExpectationResult::Unknown, "undecided"),
-        ] {
-            let found = check(text, of);
-            assert!(found.0 == held && found.1.contains(measured), "{text} {of:?}: {found:?}");
-        }
-    }
-}
+mod tests;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::diagnostic::Diagnostic;
 use super::spanned::{SpannedText, phrase};
 use super::trigger::parse_count;
-use kvraft_text::units::parse_positive_duration;
+use kvraft_text::units::{parse_fraction, parse_positive_duration};
 use kvraft_types::NodeId;
 
 /// Kind of client operations.
@@ -17,7 +17,7 @@ pub enum OperationKind {
 }
 
 /// Expectation about a period: the whole run, a step while its fault lasts, or the time after that.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub enum Expectation {
     /// An operation called since the start of the period is answered within this time.
     Resume { calls: OperationKind, within: Duration },
@@ -40,6 +40,14 @@ pub enum Expectation {
     Ready { within: Duration },
     /// There are this many voters at the end of the period.
     Voters { count: u64 },
+    /// This alert begins to fire within this time.
+    Alert { name: String, within: Duration },
+    /// No alert with the severity `page` fires.
+    NothingPages,
+    /// 99 % of the calls of a named client, or else of the workload, take less than this.
+    Latency { client: Option<String>, below: Duration },
+    /// Less than this share of those calls fails.
+    Errors { client: Option<String>, below: f64 },
     /// All replicas reach the same state in the end.
     ReplicasEqual,
     /// The responses to the clients are linearizable, and no acknowledged write is lost.
@@ -60,6 +68,10 @@ enum ExpectationKind {
     NotElected,
     Ready,
     Voters,
+    Alert,
+    NothingPages,
+    Latency,
+    Errors,
     ReplicasEqual,
     Verdict,
 }
@@ -81,6 +93,12 @@ const PHRASES: &[(&str, ExpectationKind)] = &[
     ("node NODE is not elected", ExpectationKind::NotElected),
     ("ready within TIME", ExpectationKind::Ready),
     ("N voters", ExpectationKind::Voters),
+    ("alert NAME fires within TIME", ExpectationKind::Alert),
+    ("nothing pages", ExpectationKind::NothingPages),
+    ("p99 latency below TIME", ExpectationKind::Latency),
+    ("p99 latency of CLIENT below TIME", ExpectationKind::Latency),
+    ("errors below SHARE", ExpectationKind::Errors),
+    ("errors of CLIENT below SHARE", ExpectationKind::Errors),
     ("all replicas are equal", ExpectationKind::ReplicasEqual),
     ("the verdict holds", ExpectationKind::Verdict),
 ];
@@ -88,7 +106,8 @@ const PHRASES: &[(&str, ExpectationKind)] = &[
 /// Parses an expectation.
 pub fn parse(text: SpannedText<'_>) -> Result<Expectation, Diagnostic> {
     let (kind, arguments) = phrase(text, "expectation", PHRASES)?;
-    let argument = arguments.first().copied().unwrap_or(text);
+    let argument = arguments.last().copied().unwrap_or(text);
+    let name = (arguments.len() > 1).then(|| arguments[0].text.to_owned());
     let time = || argument.parse(parse_positive_duration);
     let count = || argument.parse(parse_count);
     Ok(match kind {
@@ -104,6 +123,15 @@ pub fn parse(text: SpannedText<'_>) -> Result<Expectation, Diagnostic> {
         ExpectationKind::NotElected => Expectation::NotElected { node: NodeId(count()?) },
         ExpectationKind::Ready => Expectation::Ready { within: time()? },
         ExpectationKind::Voters => Expectation::Voters { count: count()? },
+        ExpectationKind::Alert => {
+            Expectation::Alert { name: name.unwrap_or_default(), within: time()? }
+        }
+        ExpectationKind::NothingPages => Expectation::NothingPages,
+        ExpectationKind::Latency => Expectation::Latency { client: name, below: time()? },
+        ExpectationKind::Errors => match argument.parse(parse_fraction)? {
+            0.0 => return Err(argument.error("no share is below 0%; write 0.001%")),
+            below => Expectation::Errors { client: name, below },
+        },
         ExpectationKind::ReplicasEqual => Expectation::ReplicasEqual,
         ExpectationKind::Verdict => Expectation::Verdict,
     })
@@ -126,6 +154,7 @@ impl Expectation {
         match self {
             Expectation::Resume { within, .. }
             | Expectation::NewLeader { within }
+            | Expectation::Alert { within, .. }
             | Expectation::Ready { within } => Some(*within),
             _ => None,
         }
@@ -137,6 +166,10 @@ impl Expectation {
             Expectation::Leads { node } | Expectation::NotElected { node } => Some(*node),
             _ => None,
         }
+    }
+
+    pub fn needs_alerts(&self) -> bool {
+        matches!(self, Expectation::Alert { .. } | Expectation::NothingPages)
     }
 
     /// Returns true if the expectation can only apply to the whole run.

@@ -114,6 +114,11 @@ impl Interpreter {
         self.steps.is_empty() && !self.is_blocked
     }
 
+    /// Returns true while the next step waits for the end of an earlier one.
+    pub fn is_blocked(&self) -> bool {
+        self.is_blocked
+    }
+
     /// Continues an idle run. The first new step waits from now on.
     pub fn continue_with(&mut self, steps: Vec<Step>) {
         assert!(self.is_idle(), "the earlier steps would never begin");
@@ -171,16 +176,16 @@ impl Interpreter {
         let is_met = match step.trigger.condition {
             Condition::Next => return step.calls.is_none().then_some(before.now),
             Condition::At(at) => return (seen.now >= at).then_some(at),
-            Condition::Ready => seen.is_ready,
+            Condition::Ready => seen.is_ready && seen.requests == 0,
             Condition::LeaderChanges => seen.elections > before.elections,
             Condition::Writes(count) => seen.writes.saturating_sub(before.writes) >= count,
             Condition::FaultsOver => self.faults.is_empty(),
-            Condition::Moment(_) => false,
+            Condition::Enter | Condition::Moment(_) => false,
         };
         is_met.then_some(seen.now)
     }
 
-    /// Records that the next step's calls or its moment have happened. Only a back end sees those.
+    /// Records that the next step's calls, key or moment have come. Only a back end sees those.
     pub fn fulfil(&mut self, winner: Option<NodeId>) {
         self.met.get_or_insert(self.seen.now);
         self.winner = winner.or(self.winner);

@@ -29,6 +29,7 @@
 
 pub mod action;
 mod admin_action;
+pub mod calls;
 pub mod command_line;
 pub mod evaluate;
 pub mod expectation;
@@ -38,6 +39,7 @@ pub mod model;
 mod parse;
 pub mod program;
 mod roles;
+mod skip;
 mod table_reader;
 pub mod timeline;
 pub mod trigger;
@@ -49,7 +51,7 @@ pub use diagnostic::{Diagnostic, Source};
 pub use evaluate::{ExpectationResult, Finding, evaluate};
 pub use interpreter::{Command, Interpreter, Observation};
 pub use kvraft_text::{diagnostic, spanned};
-pub use model::{ExpectationScope, Scenario, Step, Workload};
+pub use model::{ExpectationScope, Scenario, Skipped, Step, Workload};
 pub use parse::{MAX_DURATION, read};
 pub use roles::Roles;
 pub use timeline::{Answered, Timeline};

@@ -10,7 +10,9 @@ use super::model::{ExpectationScope, Expected, Scenario, Step};
 use super::roles::Roles;
 use super::trigger::Condition;
 use kvraft_chaos::client::{self, ClientInjection};
-use kvraft_chaos::{ClusterView, FaultId, Injection};
+use kvraft_chaos::{ClusterView, FaultId, Injection, Network};
+use kvraft_config::settings::{Change, Edit, EditError};
+use kvraft_config::{ClusterConfig, ClusterName};
 use kvraft_consensus::FaultModel;
 use kvraft_types::NodeId;
 
@@ -18,23 +20,34 @@ use kvraft_types::NodeId;
 pub fn check(scenario: &Scenario, errors: &mut Vec<Diagnostic>) {
     check_nodes(scenario, errors);
     for (index, step) in scenario.steps.iter().enumerate() {
-        check_fault(scenario, step, errors);
+        check_fault(scenario, index, step, errors);
         check_end(scenario, index, step, errors);
         check_then(step, errors);
     }
     check_order(scenario, errors);
+    check_settings(scenario, errors);
     for (of, expected) in scenario.expected() {
         errors.extend(check_expectation(scenario, of, expected));
     }
 }
 
 /// Returns the reasons why the scenario cannot run on a cluster with these nodes.
-pub fn check_cluster(scenario: &Scenario, nodes: &BTreeSet<NodeId>) -> Vec<Diagnostic> {
+pub fn check_cluster(
+    scenario: &Scenario,
+    nodes: &BTreeSet<NodeId>,
+    network: &Network,
+) -> Vec<Diagnostic> {
     let wanted = scenario.nodes;
     let found = nodes.len();
     let mut errors = Vec::new();
     if wanted != found as u64 {
         let what = format!("the scenario is for {wanted} nodes, but the cluster has {found}");
+        errors.push(Diagnostic::new(scenario.nodes_at.clone(), what));
+    }
+    if let Some(wanted) = &scenario.regions
+        && (network.regions.as_ref() != Some(wanted) || network.round_trips != scenario.round_trips)
+    {
+        let what = "the cluster does not have these regions and their round trips";
         errors.push(Diagnostic::new(scenario.nodes_at.clone(), what));
     }
     let is_there = |id: &NodeId| nodes.contains(id) || scenario.joins() > 0;
@@ -48,12 +61,21 @@ pub fn check_cluster(scenario: &Scenario, nodes: &BTreeSet<NodeId>) -> Vec<Diagn
 
 /// Returns the reasons why the scenario cannot run on a cluster whose nodes propose in turn.
 pub fn check_leaderless(scenario: &Scenario) -> Vec<Diagnostic> {
-    use AdminStep::{Compact, Kill, Restart, Start, Stop};
+    use AdminStep::{Add, Defragment, Promote, Remove, Replace, Snapshot, Transfer};
     use Expectation::{Elections, Leads, NewLeader, NotElected};
     let needs_raft = |step: &&Step| match &step.action {
         _ if step.trigger.condition == Condition::LeaderChanges => true,
         StepAction::Admin(request) => {
-            !matches!(request, Kill { .. } | Restart { .. } | Stop { .. } | Start { .. } | Compact)
+            matches!(
+                request,
+                Transfer { .. }
+                    | Add { .. }
+                    | Replace { .. }
+                    | Promote { .. }
+                    | Remove { .. }
+                    | Snapshot
+                    | Defragment { .. }
+            )
         }
         _ => false,
     };
@@ -84,14 +106,17 @@ fn check_nodes(scenario: &Scenario, errors: &mut Vec<Diagnostic>) {
 }
 
 /// Reports a fault that would be refused whichever node leads.
-fn check_fault(scenario: &Scenario, step: &Step, errors: &mut Vec<Diagnostic>) {
+fn check_fault(scenario: &Scenario, index: usize, step: &Step, errors: &mut Vec<Diagnostic>) {
     let all: BTreeSet<NodeId> = (1..=scenario.nodes + scenario.joins()).map(NodeId).collect();
     let flap = step.flap;
     let duration_millis = step.lasts.map(|lasts| lasts.as_millis() as u64);
     // A scenario names no core. The run checks the step again, with its core's quorum.
     let model = FaultModel::Crash;
+    let mut network = Network { regions: scenario.regions.clone(), ..Network::default() };
+    network.follow_members(&all);
     let refusal = |leader: &NodeId| {
         let view = ClusterView {
+            regions: network.nodes.clone(),
             voters: all.clone(),
             all: all.clone(),
             leader: Some(*leader),
@@ -119,12 +144,44 @@ fn check_fault(scenario: &Scenario, step: &Step, errors: &mut Vec<Diagnostic>) {
             _ => None,
         }
     };
+    // The plan does not tell which regions the nodes join.
+    if scenario.regions.is_some() && scenario.steps[..index].iter().any(places_node) {
+        return;
+    }
     let refusals: Option<Vec<String>> = all.iter().map(refusal).collect();
     let is_named = |(node, at): &(NodeId, _)| !all.contains(node) && within(at, &step.at);
     if let Some(why) = refusals.and_then(|all| all.into_iter().next())
         && !scenario.mentions.iter().any(is_named)
     {
         errors.push(Diagnostic::new(step.at.clone(), why));
+    }
+}
+
+fn places_node(step: &Step) -> bool {
+    matches!(step.action, StepAction::Admin(AdminStep::Add { region: Some(_), .. }))
+}
+
+/// Reports a setting that does not exist, has a wrong value, or cannot change in a running cluster.
+fn check_settings(scenario: &Scenario, errors: &mut Vec<Diagnostic>) {
+    let config = ClusterConfig::new(ClusterName::default(), scenario.nodes as u32);
+    let check_regions = |changed: ClusterConfig| {
+        changed.round_trips.unwrap_or_default().check(scenario.regions.as_ref())
+    };
+    for step in &scenario.steps {
+        let StepAction::Admin(AdminStep::Configure { settings }) = &step.action else { continue };
+        let apply = |config: ClusterConfig, text: &String| {
+            let edit: Edit = text.parse().map_err(|error: EditError| error.to_string())?;
+            match edit.setting.change {
+                Change::AtOnce | Change::RestartNodes => {
+                    edit.apply(&config).map_err(|error| error.to_string())
+                }
+                _ => Err(format!("a step cannot change `{}`", edit.key())),
+            }
+        };
+        // Whether the values fit each other depends on the cluster.
+        if let Err(why) = settings.iter().try_fold(config.clone(), apply).and_then(check_regions) {
+            errors.push(Diagnostic::new(step.at.clone(), why));
+        }
     }
 }
 
@@ -242,8 +299,16 @@ fn check_expectation(
         ExpectationScope::Step(step) => scenario.steps.get(step).and_then(|step| step.lasts),
         ExpectationScope::After(_) => None,
     };
-    match (expected.what, span) {
-        (Expectation::GoOn { gap, .. }, Some(span)) if gap >= span => {
+    match (&expected.what, span) {
+        (
+            Expectation::Latency { client: Some(name), .. }
+            | Expectation::Errors { client: Some(name), .. },
+            _,
+        ) if !scenario.clients.contains_key(name) => {
+            let help = format!("list a client at the top: clients = [\"{name}\"]");
+            wrong(format!("`{name}` is not a client"), &help)
+        }
+        (&Expectation::GoOn { gap, .. }, Some(span)) if gap >= span => {
             let what = format!("in a span of {span:?} nothing can stop for {gap:?}");
             wrong(what, "it can never fail: make it shorter")
         }

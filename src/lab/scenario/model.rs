@@ -1,7 +1,11 @@
 //! Data types of a parsed and valid scenario.
 
+use std::collections::BTreeMap;
+use std::fmt;
 use std::ops::Range;
 use std::time::Duration;
+
+use serde::Serialize;
 
 use super::action::{AdminStep, StepAction};
 use super::command_line::{CommandLine, Mentions};
@@ -11,6 +15,7 @@ use super::spanned::SpannedText;
 use super::trigger::{Condition, Trigger};
 use super::workload_kind::WorkloadKind;
 use kvraft_chaos::Flap;
+use kvraft_config::{Region, Regions, RoundTrips};
 
 /// Scenario, as its file describes it.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -22,8 +27,14 @@ pub struct Scenario {
     pub teaches: String,
     /// Number of nodes in the initial cluster, with ids from 1 on.
     pub nodes: u64,
-    /// Position of `nodes` in the file; empty for the default.
+    /// Position of `nodes` or `regions` in the file; empty for the default.
     pub nodes_at: Range<usize>,
+    pub regions: Option<Regions>,
+    pub round_trips: RoundTrips,
+    /// Named clients, some of which live in a region.
+    pub clients: BTreeMap<String, Option<Region>>,
+    /// True if alerts are to fire within seconds instead of minutes.
+    pub has_short_alert_windows: bool,
     pub seed: u64,
     /// Duration, starting when the cluster is ready.
     pub lasts: Duration,
@@ -43,6 +54,22 @@ pub struct Scenario {
     pub test: Option<String>,
     /// Service that makes its first write before the others start, and so wins their election.
     pub starts_first: Option<String>,
+    /// Parts of the file that this run leaves out.
+    pub skipped: Vec<Skipped>,
+}
+
+/// Step or expectation that a run leaves out.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Skipped {
+    pub line: usize,
+    pub text: String,
+    pub why: String,
+}
+
+impl fmt::Display for Skipped {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "line {}: {} ({})", self.line, self.text, self.why)
+    }
 }
 
 /// Workload of the clients.
@@ -140,6 +167,15 @@ impl Step {
         line.next_word().map_or("", |word| word.text)
     }
 
+    pub fn title(&self) -> &str {
+        self.name.as_deref().unwrap_or(&self.text)
+    }
+
+    /// Returns true if the step runs a shell command, which needs the user's consent.
+    pub fn runs_command(&self) -> bool {
+        matches!(self.action, StepAction::Admin(AdminStep::Run { .. }))
+    }
+
     /// Returns true if only `kvctl chaos test` can run the step.
     pub fn needs_program(&self) -> bool {
         self.calls.is_some() || matches!(self.action, StepAction::ServiceFault(_))
@@ -169,8 +205,15 @@ pub struct Expected {
 impl Scenario {
     /// Returns the number of nodes that join.
     pub fn joins(&self) -> u64 {
-        let adds = |step: &&Step| matches!(step.action, StepAction::Admin(AdminStep::Add { .. }));
+        use AdminStep::{Add, Replace};
+        let adds =
+            |step: &&Step| matches!(step.action, StepAction::Admin(Add { .. } | Replace { .. }));
         self.steps.iter().filter(adds).count() as u64
+    }
+
+    /// Returns true if the run must have a Prometheus.
+    pub fn needs_alerts(&self) -> bool {
+        self.expected().any(|(_, expected)| expected.what.needs_alerts())
     }
 
     /// Returns all expectations, each with its period.

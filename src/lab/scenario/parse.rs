@@ -1,5 +1,6 @@
 //! Parser that turns the text of a file into a scenario.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -15,9 +16,14 @@ use super::trigger::{self, Condition, Trigger};
 use super::workload_kind::WorkloadKind;
 use super::{expectation, lint};
 use kvraft_chaos::NodeSelector;
+use kvraft_chaos::client::check_client_name;
+use kvraft_config::{Region, Regions, RoundTrips};
 
 /// Maximum timeout of a client. With a longer one, the client would observe too little.
 const MAX_TIMEOUT: Duration = Duration::from_secs(60);
+/// Default timeout in regions. A distant read can take four round trips, and the least patient
+/// client waits for a quarter of the timeout.
+const TIMEOUT_ROUND_TRIPS: u32 = 20;
 /// Maximum pause of a client. With a longer one, the client would do too little.
 const MAX_PAUSE: Duration = Duration::from_secs(1);
 /// Maximum duration of a scenario.
@@ -67,22 +73,42 @@ fn parse_scenario<'t>(
     if let Some((long, at)) = lasts.clone().filter(|(lasts, _)| *lasts > MAX_DURATION) {
         fields.report(Diagnostic::new(at, format!("{long:?} is longer than an hour")));
     }
-    let (nodes, nodes_at) = fields.number("nodes", 1..=31).unwrap_or((5, 0..0));
+    let regions = fields.parsed("regions", "regions, as in \"eu=2,us=1\"", str::parse::<Regions>);
+    let round_trips = round_trips(&mut fields, regions.as_ref().map(|(regions, _)| regions));
+    let (nodes, nodes_at) = match (fields.number("nodes", 1..=31), &regions) {
+        (given, None) => given.unwrap_or((5, 0..0)),
+        (given, Some((regions, at))) => {
+            let nodes = u64::from(regions.nodes());
+            if let Some((_, at)) = given.filter(|(given, _)| *given != nodes) {
+                let error = Diagnostic::new(at, format!("the regions have {nodes} nodes"));
+                fields.report(error.help("leave out `nodes`"));
+            }
+            (nodes, at.clone())
+        }
+    };
+    let regions = regions.map(|(regions, _)| regions);
+    reader.regions = regions.iter().flat_map(Regions::names).collect();
+    let windows = fields.parsed("alert_windows", "\"short\" or \"usual\"", |text| match text {
+        "short" | "usual" => Ok(text == "short"),
+        _ => Err("write \"short\" or \"usual\"".to_owned()),
+    });
     let seed = fields.number("seed", 0..=u64::MAX).map_or(0, |(seed, _)| seed);
     let lease = fields.boolean("lease").unwrap_or(false);
+    let mut defaults = Workload::default();
+    let distance = regions.as_ref().map(|regions| round_trips.longest(regions));
+    defaults.timeout = defaults.timeout.max(distance.unwrap_or_default() * TIMEOUT_ROUND_TRIPS);
     let workload = fields.table("workload").map(|(table, at)| {
-        workload(TableReader::new(source.text, "workload", table, at, &mut nested))
+        workload(TableReader::new(source.text, "workload", table, at, &mut nested), &defaults)
     });
     let texts = fields.texts("expect");
     let expect = expected(source, texts, &mut nested);
     let tables = fields.tables("step");
     // Without this list, a misspelt role in a partition would pass for a client.
-    let listed = fields.texts("clients");
-    reader.follower_is_client =
-        listed.iter().any(|name| name.text.parse() == Ok(NodeSelector::Follower));
+    let clients = clients(&mut fields, &reader);
+    reader.follower_is_client = clients.contains_key(&NodeSelector::Follower.to_string());
     let steps = tables.into_iter().map(|table| step(source, table, &mut reader, &mut nested));
     let steps = steps.collect();
-    for (name, at) in reader.clients.iter().filter(|it| listed.iter().all(|own| own.text != it.0)) {
+    for (name, at) in reader.clients.iter().filter(|(name, _)| !clients.contains_key(name)) {
         let error = Diagnostic::new(at.clone(), format!("`{name}` is not a node or a client"));
         fields.report(error.help(format!("list a client at the top: clients = [\"{name}\"]")));
     }
@@ -98,10 +124,14 @@ fn parse_scenario<'t>(
         teaches: teaches.unwrap_or_default().trim().to_owned(),
         nodes,
         nodes_at,
+        regions,
+        round_trips,
+        clients,
+        has_short_alert_windows: windows.is_some_and(|(is_short, _)| is_short),
         seed,
         lasts: lasts.map_or(MAX_DURATION, |(lasts, _)| lasts),
         lease,
-        workload: workload.unwrap_or_default(),
+        workload: workload.unwrap_or(defaults),
         steps,
         expect,
         mentions: reader.mentions,
@@ -109,7 +139,38 @@ fn parse_scenario<'t>(
         workloads,
         test,
         starts_first,
+        skipped: Vec::new(),
     }
+}
+
+fn round_trips(fields: &mut TableReader<'_, '_>, regions: Option<&Regions>) -> RoundTrips {
+    let parse = |text: &str| {
+        let round_trips: RoundTrips = text.parse()?;
+        round_trips.check(regions).map(|()| round_trips)
+    };
+    let parsed = fields.parsed("round_trips", "times, as in \"eu-us=70ms\"", parse);
+    parsed.map(|(round_trips, _)| round_trips).unwrap_or_default()
+}
+
+/// Reads entries such as `app` and `shop in eu`.
+fn clients(
+    fields: &mut TableReader<'_, '_>,
+    reader: &SelectorParser,
+) -> BTreeMap<String, Option<Region>> {
+    let mut clients = BTreeMap::new();
+    for entry in fields.texts("clients") {
+        let client = match entry.word().split()[..] {
+            [name, word, region] if word.text == "in" => name
+                .parse(check_client_name)
+                .and_then(|name| Ok((name, Some(reader.region(region)?)))),
+            _ => Ok((entry.text.clone(), None)),
+        };
+        match client {
+            Ok((name, region)) => _ = clients.insert(name, region),
+            Err(error) => fields.report(entry.locate_error(error)),
+        }
+    }
+    clients
 }
 
 fn workloads(fields: &mut TableReader<'_, '_>) -> Vec<WorkloadKind> {
@@ -164,8 +225,7 @@ fn bounded_duration(
     Some(time)
 }
 
-fn workload(mut fields: TableReader<'_, '_>) -> Workload {
-    let defaults = Workload::default();
+fn workload(mut fields: TableReader<'_, '_>, defaults: &Workload) -> Workload {
     let workload = Workload {
         clients: fields.number("clients", 1..=64).map_or(defaults.clients, |(n, _)| n),
         keys: fields.number("keys", 1..=10_000).map_or(defaults.keys, |(n, _)| n),
@@ -185,6 +245,7 @@ fn step<'t>(
 ) -> Step {
     let mut nested = Vec::new();
     let mut fields = TableReader::new(source.text, "step", table, at.clone(), diagnostics);
+    let name = fields.text("name").map(|name| name.text);
     let (trigger, calls) = parse_trigger(&mut fields);
     let text = fields.text("do");
     let step_action = text.as_ref().map(|text| {
@@ -212,9 +273,9 @@ fn step<'t>(
     diagnostics.append(&mut nested);
     Step {
         line: source.place(at.start).line,
-        name: None,
+        name,
         patience: None,
-        is_awaited: false,
+        is_awaited: matches!(&step_action, StepAction::Admin(request) if request.is_awaited()),
         at: text.as_ref().map_or(at, TomlString::span),
         trigger,
         calls,

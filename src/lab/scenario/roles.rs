@@ -38,7 +38,15 @@ impl Roles {
                 from: self.view.leader,
                 to: to.map(|node| self.select_one(node)).transpose()?,
             },
-            AdminStep::Add { learner } => AdminAction::Add { learner: *learner },
+            &AdminStep::Add { learner, region } => AdminAction::Add { learner, region },
+            AdminStep::Replace { node } => {
+                let node = self.select_one(*node)?;
+                AdminAction::Replace { node, region: self.view.regions.get(&node).copied() }
+            }
+            AdminStep::Configure { settings } => AdminAction::Configure(settings.clone()),
+            AdminStep::RestartCluster => AdminAction::RestartCluster,
+            AdminStep::Backup { file } => AdminAction::Backup(file.clone()),
+            AdminStep::Run { command } => AdminAction::Run(command.clone()),
             AdminStep::Promote { node } => AdminAction::Promote(self.select_one(*node)?),
             AdminStep::Remove { node } => AdminAction::Remove(self.select_one(*node)?),
             AdminStep::Snapshot => AdminAction::Snapshot,
@@ -87,8 +95,14 @@ fn selectors_of(request: &mut AdminStep) -> &mut [NodeSelector] {
         | Start { nodes }
         | Defragment { nodes } => nodes,
         Transfer { to } => to.as_mut_slice(),
-        Promote { node } | Remove { node } => std::slice::from_mut(node),
-        Add { .. } | Snapshot | Compact => &mut [],
+        Promote { node } | Remove { node } | Replace { node } => std::slice::from_mut(node),
+        Add { .. }
+        | Snapshot
+        | Compact
+        | Configure { .. }
+        | RestartCluster
+        | Backup { .. }
+        | Run { .. } => &mut [],
     }
 }
 

@@ -1,10 +1,11 @@
 //! Observations of a run, for the evaluation of expectations. All times are measured from its
 //! start.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
+use super::calls::CallSample;
 use super::expectation::OperationKind;
 use super::model::{ExpectationScope, Step};
 use kvraft_types::NodeId;
@@ -17,6 +18,30 @@ pub struct Answered {
     pub answered: Duration,
 }
 
+/// Time in which an alert fired, for any number of nodes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AlertPeriod {
+    pub name: String,
+    pub pages: bool,
+    pub period: Range<Duration>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Alerts {
+    /// In the order of their starts.
+    pub periods: Vec<AlertPeriod>,
+    /// Times at which no Prometheus could be asked.
+    pub unmonitored: Vec<Duration>,
+}
+
+impl Alerts {
+    pub fn were_monitored(&self, span: &Range<Duration>) -> bool {
+        // A short period may lie between two attempts.
+        let start = span.start.saturating_sub(Duration::from_secs(1));
+        !self.unmonitored.iter().any(|time| (start..span.end).contains(time))
+    }
+}
+
 /// Observations of a run.
 #[derive(Clone, Debug, Default)]
 pub struct Timeline {
@@ -26,7 +51,13 @@ pub struct Timeline {
     pub steps: Vec<(Option<Duration>, Option<Duration>)>,
     /// Indexes of the steps whose faults happen in one moment and have no end.
     pub momentary: BTreeSet<usize>,
+    /// End and result of the operators' requests, by the indexes of their steps.
+    pub results: BTreeMap<usize, (Duration, Result<String, String>)>,
     pub answered: Vec<Answered>,
+    /// Calls of the workload and of each named client, in the order of their ends.
+    pub calls: Vec<CallSample>,
+    pub named_calls: BTreeMap<String, Vec<CallSample>>,
+    pub alerts: Alerts,
     /// Time and winner of each election.
     pub elections: Vec<(Duration, NodeId)>,
     /// Changes of the leader; `None` if there was no leader.
@@ -68,6 +99,13 @@ impl Timeline {
         }
     }
 
+    /// Records the result of a step's request.
+    pub fn finished(&mut self, step: usize, now: Duration, result: Result<String, String>) {
+        if step < self.steps.len() {
+            self.results.insert(step, (now, result));
+        }
+    }
+
     /// Records that the cluster is ready, or that it is not.
     pub fn is_ready(&mut self, now: Duration, ready: bool) {
         if self.ready.last().is_none_or(|(_, last)| *last != ready) {
@@ -93,6 +131,21 @@ impl Timeline {
     fn next_step(&self, after: usize, now: Duration) -> Duration {
         let begins = self.steps.iter().skip(after + 1).filter_map(|(begun, _)| *begun);
         begins.filter(|begun| *begun > now).min().unwrap_or(self.lasted)
+    }
+
+    /// Returns the time from the start of a step to that of the next one.
+    pub fn until_next_step(&self, step: usize) -> Option<Range<Duration>> {
+        let begun = self.steps.get(step)?.0?;
+        Some(begun..self.next_step(step, begun).min(self.lasted)).filter(|span| !span.is_empty())
+    }
+
+    /// Returns the longest time in a period in which no such operation was answered.
+    pub fn longest_gap(&self, calls: OperationKind, span: &Range<Duration>) -> Duration {
+        let answers = self.answered.iter().filter(|call| call.calls == calls);
+        let answers = answers.map(|call| call.answered).filter(|time| span.contains(time));
+        let mut times = Vec::from_iter(answers.chain([span.start, span.end]));
+        times.sort_unstable();
+        times.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap_or_default()
     }
 
     /// Returns the start and the end of a period, if it took place. The period ends with the run at

@@ -17,7 +17,8 @@ pub enum Condition {
     Next,
     /// This much time has passed since the start of the run.
     At(Duration),
-    /// There is a leader, and every member follows it closely.
+    /// There is a leader, every member follows it closely, and no operator's request is in
+    /// progress.
     Ready,
     /// Another node leads, or the same one in a newer term.
     LeaderChanges,
@@ -25,6 +26,8 @@ pub enum Condition {
     Writes(u64),
     /// All faults of earlier steps have ended.
     FaultsOver,
+    /// The user has pressed Enter.
+    Enter,
     Moment(Moment),
 }
 
@@ -53,6 +56,7 @@ pub const PHRASES: &[(&str, Condition)] = &[
     ("the leader changes", Condition::LeaderChanges),
     ("N writes", Condition::Writes(0)),
     ("the faults are over", Condition::FaultsOver),
+    ("you press Enter", Condition::Enter),
 ];
 
 /// Parses the value of the key `when`.
@@ -73,6 +77,7 @@ impl std::fmt::Display for Condition {
             Condition::LeaderChanges => f.write_str("another leader"),
             Condition::Writes(count) => write!(f, "{count} more writes to be acknowledged"),
             Condition::FaultsOver => f.write_str("the faults of earlier steps to be over"),
+            Condition::Enter => f.write_str("Enter"),
             Condition::Moment(Moment::Vote) => f.write_str("a vote"),
             Condition::Moment(Moment::NewLeader) => f.write_str("an election"),
             Condition::Moment(Moment::SnapshotInstall) => f.write_str("an installed snapshot"),

@@ -434,8 +434,8 @@ fn fault_records(
 ) -> Vec<FaultRecord> {
     let micros = |nanos: u64| began_millis * 1000 + nanos / 1000;
     // A service's fault has no id, because the supervisor does not know it.
-    let is_of_process = |fault: &InjectedFault| fault.id.is_none() || !fault.kinds.is_empty();
-    let of_processes = runner.injected_faults().iter().cloned().filter(is_of_process);
+    let is_of_process = |fault: &&InjectedFault| fault.id.is_none() || !fault.kinds.is_empty();
+    let of_processes = runner.injected_faults().iter().filter(is_of_process).cloned();
     let mut faults: Vec<_> = of_processes
         .map(|it| FaultRecord {
             is_of_service: it.id.is_none(),

@@ -130,6 +130,8 @@ pub fn assert_reads_back(scenario: &Scenario) {
     let without_positions = |mut scenario: Scenario| {
         scenario.nodes_at = 0..0;
         scenario.mentions.clear();
+        // The file lists the clients that its steps name.
+        scenario.clients.clear();
         for step in &mut scenario.steps {
             step.at = 0..0;
             step.line = 0;

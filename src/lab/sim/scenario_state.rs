@@ -26,7 +26,7 @@ pub struct SimScenarioRunner {
     pub(crate) stopped: BTreeSet<usize>,
     /// Operators' steps that have begun and are not complete.
     pub(crate) pending_steps: Vec<PendingStep>,
-    /// Steps `node restart` that have nodes left.
+    /// Steps `node restart` that have not finished.
     pub(crate) restarts: Vec<RollingRestart>,
     /// Time of the latest reading of the commit index, its result, and the result before it.
     pub(crate) commit_samples: (Instant, LogIndex, LogIndex),

@@ -126,7 +126,10 @@ mod tests {
 
     /// Beginnings of the others, each with the reason.
     const NOT_SIMULATED: [(&[&str], &str); 4] = [
-        (&["name", "id", "protected", "supervisor."], "only a supervisor reads them"),
+        (
+            &["name", "id", "protected", "regions", "round_trips", "supervisor."],
+            "only a supervisor reads them",
+        ),
         (&["record", "log_format", "clients.audit."], "they only write files"),
         (
             &[

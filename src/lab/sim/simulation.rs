@@ -20,6 +20,7 @@ use super::script::{InFlightMessage, Script};
 use super::trace::Trace;
 use super::{SimulatedCore, format};
 use kvraft_chaos::Fault;
+use kvraft_chaos::Network;
 use kvraft_chaos::link::{Link, Policy, set_faults};
 use kvraft_consensus::{Configuration, Lie};
 use kvraft_kv::founding_commands;
@@ -96,6 +97,8 @@ pub struct Simulation<C: SimulatedCore> {
     pub in_force: BTreeMap<usize, ActiveFault>,
     /// Scenario in progress, if there is one.
     pub stage: Option<SimScenarioRunner>,
+    /// Regions of the scenario.
+    pub regions: Network,
     /// Active faults of the scenario, each with the index of its step.
     pub injected: Vec<(usize, Fault)>,
     /// Members in the latest configuration that any node has applied.
@@ -168,6 +171,7 @@ impl<C: SimulatedCore> Simulation<C> {
             etcd: EtcdApi::new(&schedule, C::HAS_LEADER),
             in_force: BTreeMap::new(),
             stage: schedule.scenario.clone().map(SimScenarioRunner::new),
+            regions: Network::default(),
             injected: Vec::new(),
             members: (LogIndex(0), initial),
             elected: Vec::new(),

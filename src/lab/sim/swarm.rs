@@ -23,9 +23,11 @@ use super::fault_combinations::{
     damage_snapshots, diverge_logs, lose_ends, ms,
 };
 use super::fault_patterns::FaultPattern;
+use super::scenario_runner::support::rehearsal;
 use super::schedule::{ClientApi, ClientPlan, Fault, FaultTrigger, RunSettings, Schedule};
 use super::server_settings::ServerSettings;
 use kvraft_chaos::link::{Distribution, Policy};
+use kvraft_config::Timings;
 use kvraft_known_bugs::EnabledBug;
 use kvraft_scenario::Scenario;
 use kvraft_types::Random;
@@ -147,7 +149,12 @@ pub fn schedule(seed: u64, options: &SimulationOptions) -> Schedule {
     let random = &mut random;
     random.bits();
     if let Some(scenario) = &options.scenario {
-        return scenario_schedule(seed, options, random, scenario);
+        return scenario_schedule(
+            seed,
+            options,
+            random,
+            &Arc::new(rehearsal(Scenario::clone(scenario))),
+        );
     }
     let (least, most) = options.nodes;
     let nodes = least + random.below(most.max(least) - least + 1);
@@ -268,7 +275,7 @@ fn scenario_schedule(
     let delay = Duration::from_micros([50, 200, 1_000][random.below(3) as usize]);
     let fast = Duration::from_micros(50)..Duration::from_micros(500);
     // Only the scenario causes faults, so the machines are healthy and keep up with the load.
-    let setting = RunSettings {
+    let mut setting = RunSettings {
         network: Policy { delay, jitter: delay / 2, ..Policy::default() },
         disk: [fast, ms(1)..ms(3)][random.below(2) as usize].clone(),
         // A follower accepts a message only if it fits into half a segment.
@@ -283,6 +290,12 @@ fn scenario_schedule(
         lease: scenario.lease,
         ..setting(random, options)
     };
+    if let Some(regions) = &scenario.regions {
+        let mut timings = Timings::default();
+        timings.fit(regions, &scenario.round_trips);
+        setting.server.election_timeout =
+            ms(timings.election_timeout_min_millis)..ms(timings.election_timeout_max_millis);
+    }
     let client = |index| ClientPlan {
         seed: random.bits(),
         api: ClientApi::Native,

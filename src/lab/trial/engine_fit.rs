@@ -1,5 +1,6 @@
 //! Parts of a scenario that an engine does not support.
 
+use kvraft_config::settings::{Change, Edit};
 use kvraft_scenario::action::{AdminStep, StepAction};
 use kvraft_scenario::{Diagnostic, Scenario, Step};
 use kvraft_supervisor::engine::{Engine, Feature};
@@ -17,7 +18,7 @@ pub fn check_engine(scenario: &Scenario, engine: &'static dyn Engine) -> Vec<Dia
     errors
 }
 
-fn check_step(step: &Step, engine: &'static dyn Engine) -> Option<Diagnostic> {
+pub fn check_step(step: &Step, engine: &'static dyn Engine) -> Option<Diagnostic> {
     match &step.action {
         StepAction::Fault(fault) => {
             let refusal = engine.check_fault(fault).err()?;
@@ -27,6 +28,13 @@ fn check_step(step: &Step, engine: &'static dyn Engine) -> Option<Diagnostic> {
             let refusal = engine.require(Feature::SnapshotOnRequest, "`snapshot now`").err()?;
             let help = "make it take snapshots often: etcd_flags = [\"--snapshot-count=100\"]";
             Some(Diagnostic::new(step.at.clone(), refusal.to_string()).help(help))
+        }
+        StepAction::Admin(AdminStep::Configure { settings }) => {
+            let mut edits = settings.iter().flat_map(|setting| setting.parse::<Edit>());
+            let edit = edits.find(|edit| edit.setting.change != Change::AtOnce)?;
+            let what = format!("the setting `{}`", edit.key());
+            let refusal = engine.require(Feature::NodeSettings, &what).err()?;
+            Some(Diagnostic::new(step.at.clone(), refusal.to_string()))
         }
         _ => None,
     }

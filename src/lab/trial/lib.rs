@@ -95,6 +95,7 @@ pub mod report;
 pub mod run;
 pub mod scenario_faults;
 mod scenario_observation;
+mod scenario_summary;
 pub mod statistics;
 pub mod step_runner;
 pub mod summary;

@@ -95,8 +95,8 @@ pub fn compaction(scenario: &Scenario) -> Compaction {
     }
 }
 
-/// Refuses a scenario with a lasting change that lacks consent. Also refuses to compact or
-/// defragment a cluster on other machines, or a protected one without `yes`.
+/// Refuses a scenario with a lasting change that lacks consent. Also refuses maintenance and
+/// commands for a cluster on other machines, or for a protected one without `yes`.
 pub fn check_allowed(
     scenario: &Scenario,
     status: &ClusterStatus,
@@ -113,7 +113,8 @@ pub fn check_allowed(
         let checked = consent.check(step.action.lasting_change());
         checked.map_err(|why| ControlError::Refused(refuse(why).into()))?;
     }
-    let Some(step) = scenario.steps.iter().find(is_maintenance) else { return Ok(()) };
+    let is_local = |step: &&Step| is_maintenance(step) || step.is_awaited;
+    let Some(step) = scenario.steps.iter().find(is_local) else { return Ok(()) };
     let needs = if ClientAccess::read(&directory).is_some() {
         "a cluster that `kvctl cluster up` has started"
     } else if !yes && ClusterConfig::read(&directory.cluster_toml()).is_ok_and(|it| it.protected) {

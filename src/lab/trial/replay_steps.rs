@@ -107,7 +107,7 @@ impl ReplaySteps<'_> {
             ActionKind::Pause => return as_fault(NodeFault::Pause),
             ActionKind::Stop => return as_fault(NodeFault::Terminate),
             ActionKind::Kill => return as_fault(NodeFault::Kill),
-            ActionKind::AddMember => Some(AdminStep::Add { learner: false }),
+            ActionKind::AddMember => Some(AdminStep::Add { learner: false, region: None }),
             ActionKind::RemoveMember => node.map(|node| AdminStep::Remove { node }),
             ActionKind::Transfer => node.map(|node| AdminStep::Transfer { to: Some(node) }),
         };

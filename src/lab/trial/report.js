@@ -2,7 +2,7 @@
 // markup.
 "use strict";
 const data = JSON.parse(document.getElementById("data").textContent);
-const { statistics, curves } = data;
+const { statistics, curves, scenario } = data;
 
 // ── formatting ─────────────────────────────────────────────────────────────────────────────────
 const number = (n) => n.toLocaleString("en-US", { maximumFractionDigits: 0 });
@@ -12,7 +12,10 @@ function time(seconds) {
   if (seconds < 1) return `${(seconds * 1e3).toFixed(seconds < 0.01 ? 2 : 0)} ms`;
   return seconds < 60 ? `${seconds.toFixed(2)} s` : `${(seconds / 60).toFixed(1)} min`;
 }
-const at = (seconds) => `${seconds.toFixed(3)} s`;
+const clock = (seconds) =>
+  new Date(data.began_unix_millis + seconds * 1e3).toISOString().slice(11, 23);
+// A team compares a scenario with its events and logs, which have the time of day.
+const at = (seconds) => (scenario ? clock(seconds) : `${seconds.toFixed(3)} s`);
 const many = (n, one) => `${number(n)} ${one}${n === 1 ? "" : "s"}`;
 
 // ── elements ───────────────────────────────────────────────────────────────────────────────────
@@ -65,33 +68,62 @@ function head() {
     `${many(data.operations.keys.length, "key")}, ` +
     `${many(injected, "fault")} in ${time(statistics.seconds)}.`;
   return [
-    element("div", { class: "top" }, element("h1", null, data.command),
+    element("div", { class: "top" }, element("h1", null, scenario?.name ?? data.command),
       element("span", null, `cluster ${data.cluster.name} · seed ${data.seed} · ${when} UTC`)),
     element("section", { class: `card ${data.verdict}` },
       element("div", { class: "verdict" }, element("span", { class: "badge" }, data.verdict),
         element("p", null, element("b", null, sentence), element("br"), about)),
+      scenario ? element("p", { class: "teaches" }, scenario.teaches) : null,
       data.explains_first ? story(data.violations[0]) : null),
   ];
 }
 
-function expectations() {
-  if (data.expectations.length === 0) return null;
+function findingList(findings) {
   const looks = { yes: {}, no: { class: "broken" }, unknown: { class: "unseen" } };
-  const item = ({ text, line, held, measured }) =>
-    element("li", looks[held], element("b", null, text),
-      `${line ? ` (line ${line})` : ""}: ${measured}`);
-  return card(element("h2", null, "Expectations"),
-    element("ul", { class: "checks" }, ...data.expectations.map(item)));
+  const item = ({ text, held, measured }) =>
+    element("li", looks[held], element("b", null, text), `: ${measured}`);
+  return element("ul", { class: "checks" }, ...findings.map(item));
+}
+
+function expectations() {
+  if (scenario) return steps();
+  if (data.expectations.length === 0) return null;
+  return card(element("h2", null, "Expectations"), findingList(data.expectations));
+}
+
+function steps() {
+  const titles = ["UTC", "step", "expectations", "clients", "first alert"];
+  const lines = (texts) => texts.filter(Boolean).map((text) => element("div", null, text));
+  const row = (cells) => element("tr", null, ...cells.map((parts, column) =>
+    element("td", { "data-title": titles[column] }, ...parts)));
+  const findings = (list) => (list.length > 0 ? [findingList(list)] : []);
+  const rows = scenario.steps.map((step, index) => row([
+    lines([step.began === null ? "–" : clock(scenario.offset + step.began).slice(0, 8)]),
+    [element("b", null, `${index + 1}. ${step.name ?? ""} `),
+      ...lines([element("code", null, step.text), step.outcome])],
+    findings(step.findings), lines(step.clients), lines([step.alert])]));
+  if (scenario.findings.length > 0) {
+    const title = element("b", null, "the whole run");
+    rows.push(row([[], [title], findings(scenario.findings), [], []]));
+  }
+  const heads = titles.map((title) => element("th", null, title));
+  return card(element("h2", null, "Steps"),
+    element("table", { class: "steps" }, element("thead", null, element("tr", null, ...heads)),
+      element("tbody", null, ...rows)),
+    element("p", { class: "note" }, "Clients and alerts count from a step until the next one."));
 }
 
 function guarantees() {
   const looks = { held: {}, violated: { class: "broken" }, unknown: { class: "unseen" } };
   const item = (look, name, text) => element("li", look, element("b", null, name), `: ${text}`);
-  const missed = (label) => (it) => item({ class: "untested" }, it.name, `${label}: ${it.why}`);
+  const missed = (label, parts) => (parts.length === 0 ? [] : [element("li",
+    { class: "untested", title: parts.map(({ name, why }) => `${name}: ${why}`).join("\n") },
+    element("b", null, label), `: ${parts.map(({ name }) => name).join(", ")}`)]);
+  const skipped = (scenario?.skipped ?? []).map(({ text, why }) => ({ name: text, why }));
   const checks = [
     ...summary.guarantees.map((it) => item(looks[it.status], it.name, it.sentence)),
-    ...summary.not_tested.map(missed("not tested")),
-    ...summary.not_injected.map(missed("not injected")),
+    ...missed("not tested", [...skipped, ...summary.not_tested]),
+    ...missed("not injected", summary.not_injected),
   ];
   const bugs = data.known_bugs.map((it) =>
     item(it.accepted ? looks.unknown : looks.violated, it.note, it.summary));
@@ -202,14 +234,74 @@ let chosen = -1; // index of the fault selected with the keyboard
 
 const LANE = data.lanes.length > 40 ? 7 : 12;
 const spans = data.violations.filter((it) => it.span);
+const ROW = 13;
+
+/** Returns a section with one row for each lane of `bars`, or none without bars. */
+function barSection(name, bars) {
+  const rows = [...new Set(bars.map((bar) => bar.lane))];
+  return {
+    name, height: rows.length * ROW, hasOwnLabels: true,
+    labels() {
+      paint.textAlign = "left";
+      rows.forEach((lane, row) => paint.fillText(lane, 0, this.top + (row + .5) * ROW, LEFT - 6));
+    },
+    draw({ top }) {
+      paint.textAlign = "left";
+      // Labels of bars that are close together follow each other.
+      let labelEnd = -Infinity;
+      for (const { lane, begun, ended, shade, label } of bars) {
+        const y = top + rows.indexOf(lane) * ROW;
+        const wide = Math.max(x(Math.min(ended, total)) - x(begun), 2);
+        paint.fillStyle = color(shade);
+        paint.fillRect(x(begun), y + 2, wide, ROW - 4);
+        paint.fillStyle = color("soft");
+        if (!label) continue;
+        const left = Math.max(x(begun) + wide + 2, labelEnd + 4);
+        paint.fillText(label, left, y + ROW / 2);
+        labelEnd = left + paint.measureText(label).width;
+      }
+    },
+    tip(seconds, y) {
+      const near = (view[1] - view[0]) / 300;
+      const bar = bars.findLast(({ lane, begun, ended }) => lane === rows[Math.floor(y / ROW)] &&
+        begun - near <= seconds && seconds <= ended + near);
+      return bar ? [bar.what, `from ${at(bar.begun)} to ${at(Math.min(bar.ended, total))}`] : null;
+    },
+  };
+}
+
+const ofScenario = (begun, ended) =>
+  ({ begun: scenario.offset + begun, ended: scenario.offset + ended });
+const stepBars = (scenario?.steps ?? []).flatMap(({ name, text, began }, index) =>
+  (began === null ? [] : [{ lane: "steps", ...ofScenario(began, began), shade: "accent",
+    label: String(index + 1), what: `${index + 1}. ${name ?? text}` }]));
+const nodeBars = (scenario ? data.actions : []).map((action) => ({ ...action,
+  shade: `n${(action.node - 1) % 7 + 1}` }));
+const alertBars = (scenario?.alerts ?? []).map(({ name, pages, begun, ended }) =>
+  ({ lane: name.replace(/^Kvraft/, ""), ...ofScenario(begun, ended), shade: pages ? "warn" : "fail",
+    what: `${name}${pages ? " pages" : " fires"}` }));
+const clientBars = Object.entries(scenario?.clients ?? {}).flatMap(([lane, buckets]) =>
+  buckets.flatMap(({ calls, failed, p99_seconds: p99, is_partly_hidden: isCut }, index) =>
+    (calls === 0 && !isCut ? [] : [{ lane,
+      ...ofScenario(index * scenario.bucket, (index + 1) * scenario.bucket),
+      shade: failed > 0 ? "fail" : calls === 0 ? "unknown" : "read",
+      what: `${lane}: ${many(calls, "call")}, ${failed} failed, p99 ${time(p99)}` +
+        `${isCut ? "; a connection was cut" : ""}` }])));
+
 const sections = [
   { name: "violations", height: spans.length > 0 ? 12 : 0, draw: drawViolations,
     tip: violationTip },
+  barSection("steps", stepBars),
   { name: "leader", height: hasLeaders ? 20 : 0, draw: drawLeaders, tip: leaderTip },
-  { name: "faults", height: Math.max(1, kinds.length) * 13, draw: drawFaults, tip: faultTip },
+  { name: "faults", height: Math.max(1, kinds.length) * ROW, draw: drawFaults, tip: faultTip,
+    hasOwnLabels: true },
+  barSection("nodes", nodeBars),
+  barSection("alerts", alertBars),
+  barSection("named clients", clientBars),
   { name: "operations/s", height: 96, draw: drawRates, tip: curvesTip },
   { name: "latency", height: 96, draw: drawLatency, tip: curvesTip },
-  { name: "clients", height: data.lanes.length * LANE, draw: drawLanes, tip: operationTip },
+  { name: "clients", height: data.lanes.length * LANE, draw: drawLanes, tip: operationTip,
+    hasOwnLabels: true },
 ].filter((section) => section.height > 0);
 let height = AXIS;
 for (const section of sections) {
@@ -244,7 +336,7 @@ function draw() {
   clipped(AXIS, height - 2 * AXIS, drawBands);
   for (const section of sections) {
     paint.fillStyle = color("soft");
-    if (section.name !== "faults" && section.name !== "clients") {
+    if (!section.hasOwnLabels) {
       paint.textAlign = "left";
       paint.fillText(section.name, 0, section.top + Math.min(section.height / 2, 9));
     }
@@ -274,16 +366,20 @@ function clipped(top, tall, work) {
 function drawAxis() {
   const least = (view[1] - view[0]) / Math.max(2, (width - LEFT) / 90);
   const power = 10 ** Math.floor(Math.log10(least));
-  const step = [1, 2, 5, 10].map((n) => n * power).find((n) => n >= least);
+  const ofClock = scenario && least > 10 ? [15, 30, 60, 120, 300, 600, 900, 1800, 3600] : [];
+  const step = [...ofClock, ...[1, 2, 5, 10].map((n) => n * power)].find((n) => n >= least);
   const digits = Math.max(0, -Math.floor(Math.log10(step) + 1e-9));
   paint.textAlign = "center";
-  for (let tick = Math.ceil(view[0] / step) * step; tick <= view[1] + 1e-9; tick += step) {
+  const shift = scenario ? data.began_unix_millis % 3_600_000 / 1e3 : 0;
+  const label = (tick) => (scenario ? clock(tick + 5e-4).slice(0, digits > 0 ? 9 + digits : 8)
+    : `${tick.toFixed(digits)} s`);
+  const first = Math.ceil((view[0] + shift) / step) * step - shift;
+  for (let tick = first; tick <= view[1] + 1e-9; tick += step) {
     paint.fillStyle = color("grid");
     paint.fillRect(x(tick), AXIS, 1, height - 2 * AXIS);
     paint.fillStyle = color("faint");
     for (const y of [AXIS / 2, height - AXIS / 2]) {
-      paint.fillText(`${tick.toFixed(digits)} s`, Math.min(Math.max(x(tick), LEFT + 12),
-        width - RIGHT - 14), y);
+      paint.fillText(label(tick), Math.min(Math.max(x(tick), LEFT + 12), width - RIGHT - 18), y);
     }
   }
 }
@@ -621,7 +717,7 @@ function timeline() {
     keys);
 }
 
-document.title = `${data.verdict}: ${data.command}, seed ${data.seed}`;
+document.title = `${data.verdict}: ${scenario?.name ?? `${data.command}, seed ${data.seed}`}`;
 document.getElementById("main").replaceChildren(...[...head(), expectations(), timeline(),
   guarantees(), violations(), tiles(), ...figures()].filter((it) => it !== null));
 draw();

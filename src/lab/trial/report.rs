@@ -13,9 +13,11 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use super::disturbances::{ActionKind, TimedAction};
 use super::experiment::judgement::Judgement;
 use super::known_bugs::BugMatch;
 use super::properties::{FoundViolation, all_violations, distinct_violations};
+use super::scenario_summary::ScenarioSummary;
 use super::statistics::{Curves, Statistics};
 use super::summary::{Summary, common_name};
 use super::verdict::{ClusterDescription, TrialRecording, TrialVerdict};
@@ -54,6 +56,9 @@ struct ReportData<'a> {
     allowed_faults: &'a [String],
     summary: &'a Summary,
     expectations: &'a [Finding],
+    scenario: Option<&'a ScenarioSummary>,
+    /// Exits of nodes and changes of the members.
+    actions: Vec<Value>,
     /// True if the reason describes the first of the violations.
     explains_first: bool,
     statistics: &'a Statistics,
@@ -155,6 +160,8 @@ fn data<'a>(judgement: &'a Judgement, command: &'a str, path: &str) -> ReportDat
         explains_first: summary.subject.is_some(),
         summary,
         expectations: &judgement.findings,
+        scenario: judgement.scenario.as_ref(),
+        actions: record.actions.iter().filter_map(action).collect(),
         statistics,
         curves: &statistics.curves,
         end: seconds(end(history).max(record.worked.as_nanos() as u64)),
@@ -169,6 +176,27 @@ fn data<'a>(judgement: &'a Judgement, command: &'a str, path: &str) -> ReportDat
                          "xxh3": record.recording.hash }),
         check_again: Command::kvctl("check").path(path).to_string(),
     }
+}
+
+fn action(TimedAction { kind, node, period }: &TimedAction) -> Option<Value> {
+    let (lane, what, label) = match kind {
+        ActionKind::Pause => ("restarts", "is paused", None),
+        ActionKind::Stop | ActionKind::Kill => ("restarts", "is down", None),
+        ActionKind::AddMember => ("members", "joins", Some(format!("+{node}"))),
+        ActionKind::RemoveMember => ("members", "is removed", Some(format!("−{node}"))),
+        ActionKind::Transfer => return None,
+    };
+    Some(json!({ "lane": lane, "node": node, "what": format!("node {node} {what}"),
+                 "label": label, "begun": seconds(period.start), "ended": seconds(period.end) }))
+}
+
+/// Returns the opening of a scenario's page as Markdown.
+pub fn markdown(judgement: &Judgement) -> Option<String> {
+    let Judgement { scenario, record, result, summary, .. } = judgement;
+    let reason = summary.reason.iter().map(|reason| format!(": {reason}"));
+    let verdict = result.verdict.name().to_owned() + &String::from_iter(reason);
+    let not_tested = Vec::from_iter(summary.not_tested.iter().map(|missed| missed.name.clone()));
+    Some(scenario.as_ref()?.to_markdown(&verdict, &not_tested, record.began_unix_millis))
 }
 
 fn reported_violation<'a>(

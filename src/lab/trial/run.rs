@@ -317,6 +317,7 @@ impl Trial {
             recording,
             injected_faults: [faults.injected, users_faults].concat(),
             steps: replay.collect(),
+            actions: disturbances.actions,
             leaderships,
             disruptions,
             checks,

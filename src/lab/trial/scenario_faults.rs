@@ -11,13 +11,14 @@ use super::history_handle::HistoryHandle;
 use super::injected_fault::InjectedFault;
 use super::known_bugs::BugMatches;
 use super::maintenance;
+use super::scenario_summary::ScenarioSummary;
 use super::step_runner::{RunnerOptions, StepRunner};
 use super::verdict::TrialVerdict;
 use super::workload::{Workload, with_default};
 use kvraft_checker::judge::SubjectVerdict;
-use kvraft_control::ControlError;
+use kvraft_control::{ControlError, SupervisorClient, named_clients};
 use kvraft_scenario::expectation::Expectation;
-use kvraft_scenario::{ExpectationResult, Scenario, Timeline, evaluate};
+use kvraft_scenario::{ExpectationResult, Finding, Scenario, Timeline, evaluate};
 use kvraft_text::units::short_duration;
 
 /// Scenario in progress.
@@ -41,6 +42,12 @@ impl ScenarioFaults {
         clock: &HistoryHandle,
     ) -> Result<ScenarioFaults, ControlError> {
         maintenance::check_allowed(scenario, &cluster.status, yes)?;
+        for (name, region) in &scenario.clients {
+            if let Some(region) = region {
+                let client = SupervisorClient::connect(&cluster.supervisor).await?;
+                named_clients::place(&client, name, *region).await?;
+            }
+        }
         let owner = fault_owner(scenario);
         let options =
             RunnerOptions { owner, yes, lasts: Some(scenario.lasts), ..Default::default() };
@@ -56,6 +63,7 @@ impl ScenarioFaults {
     /// Evaluates the scenario's expectations, and adds them to the verdict.
     pub fn evaluate(self, mut judgement: Judgement, end: End) -> ScenarioResult {
         let never_began = self.runner.waits_for();
+        let offset = self.runner.offset();
         let mut timeline = self.runner.into_timeline(judgement.record.history());
         add_verdicts(&mut timeline, &judgement, &BugMatches::default());
         let strict = evaluate(&self.scenario, &timeline);
@@ -82,6 +90,9 @@ impl ScenarioFaults {
             let reason = format!("interrupted after {lasted} of {planned}");
             judgement.worsen(TrialVerdict::Unknown, reason);
         }
+        judgement.scenario =
+            Some(ScenarioSummary::of(&self.scenario, &timeline, &findings, offset));
+        findings.extend(unfinished_steps(&self.scenario, &timeline));
         findings.into_iter().for_each(|finding| judgement.add_finding(finding));
         if let Some((_, why)) = &never_began {
             let is_excused =
@@ -98,6 +109,20 @@ impl ScenarioFaults {
             messages: self.messages,
         }
     }
+}
+
+/// Returns a finding for each awaited step that has begun, and has not succeeded.
+fn unfinished_steps(scenario: &Scenario, timeline: &Timeline) -> Vec<Finding> {
+    let steps = scenario.steps.iter().zip(&timeline.steps).enumerate();
+    let begun = steps.filter(|(_, (step, (begun, _)))| step.is_awaited && begun.is_some());
+    let findings = begun.filter_map(|(index, (step, _))| {
+        let (held, measured) = match timeline.results.get(&index) {
+            Some((_, result)) => (ExpectationResult::No, result.clone().err()?),
+            None => (ExpectationResult::Unknown, "it had not finished at the end".to_owned()),
+        };
+        Some(Finding { text: format!("{} succeeds", step.text), line: step.line, held, measured })
+    });
+    findings.collect()
 }
 
 fn fault_owner(scenario: &Scenario) -> String {

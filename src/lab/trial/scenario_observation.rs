@@ -6,6 +6,7 @@ use super::check::{TrialCheck, Unmet};
 use super::injected_fault::InjectedFault;
 use kvraft_checker::history::{History, Outcome};
 use kvraft_control::{ClusterStatus, NodeStatus, State, SupervisorClient, named_clients};
+use kvraft_scenario::calls::{CallOutcome, CallSample};
 use kvraft_scenario::expectation::OperationKind;
 use kvraft_scenario::{Answered, Roles};
 use kvraft_types::NodeId;
@@ -53,6 +54,24 @@ pub(crate) fn answered(history: &History, began: u64) -> Vec<Answered> {
         is_ok.then_some(Answered { calls, called, answered })
     });
     answered.collect()
+}
+
+/// Returns the operations that have ended, in that order.
+pub(crate) fn calls(history: &History, began: u64) -> Vec<CallSample> {
+    let mut samples = Vec::from_iter(history.operations.iter().filter_map(|operation| {
+        let ended = operation.ended?.time?;
+        Some(CallSample {
+            time: Duration::from_nanos(ended.checked_sub(began)?),
+            latency: Duration::from_nanos(ended.saturating_sub(operation.called.time?)),
+            count: 1,
+            outcome: match operation.outcome {
+                Outcome::Ok { .. } | Outcome::Mismatch => CallOutcome::Served,
+                Outcome::Failed | Outcome::Unknown => CallOutcome::Failed,
+            },
+        })
+    }));
+    samples.sort_by_key(|sample| sample.time);
+    samples
 }
 
 /// Returns an undecided check if one of the `injected` faults never met its named client.

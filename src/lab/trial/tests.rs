@@ -70,6 +70,7 @@ pub(crate) fn record(events: &[Event]) -> TrialRecording {
             trouble: None,
         },
         injected_faults: Vec::new(),
+        actions: Vec::new(),
         steps: Vec::new(),
         leaderships: Vec::new(),
         rare_states: Vec::new(),

@@ -7,6 +7,7 @@ use serde::Serialize;
 
 use super::check::TrialCheck;
 use super::disruptions::Disruptions;
+use super::disturbances::TimedAction;
 use super::exposure::Coverage;
 use super::history_writer::RecordedHistory;
 use super::injected_fault::InjectedFault;
@@ -84,6 +85,8 @@ pub struct TrialRecording {
     pub watches: Option<WatchObservations>,
     pub recording: RecordedHistory,
     pub injected_faults: Vec<InjectedFault>,
+    /// Exits of nodes and changes of the members, whatever has caused them.
+    pub(crate) actions: Vec<TimedAction>,
     /// Steps of a scenario that repeats the faults.
     pub steps: Vec<Step>,
     pub leaderships: Vec<Leadership>,

@@ -75,8 +75,8 @@ fn read_nodes(directory: &ClusterDirectory, config: &ClusterConfig) -> NodeValue
 
 /// Returns the part of `edited` that a cluster which runs with `current` can take over.
 pub fn usable_part(current: &ClusterConfig, edited: ClusterConfig) -> ClusterConfig {
-    let ClusterConfig { name, id, nodes, consensus, transport, .. } = current.clone();
-    let mut usable = ClusterConfig { name, id, nodes, consensus, transport, ..edited };
+    let ClusterConfig { name, id, nodes, consensus, transport, regions, .. } = current.clone();
+    let mut usable = ClusterConfig { name, id, nodes, consensus, transport, regions, ..edited };
     // A leader's lease is safe only if all nodes agree on it, and on the shortest election timeout.
     let lease = |config: &ClusterConfig| {
         let shortest = config.node_settings(NodeId(0)).election_timeout_min_millis;

@@ -17,14 +17,12 @@ use super::{
     ClusterName, Durability, LogFormat, LoweredLimits, NodeSettings, RequestSettings, SlowMotion,
     Storage, TimeoutMode, TlsSettings, Transport,
 };
+use crate::{MAX_NODES, Regions, RoundTrips};
 use kvraft_consensus::{Algorithm, FaultModel};
 use kvraft_types::{ClusterId, NodeId};
 
 mod byzantine;
 pub(super) mod version;
-
-/// Maximum number of nodes of a cluster. More on one machine are a mistake.
-pub const MAX_NODES: u32 = 31;
 
 /// The contents of `cluster.toml`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -54,6 +52,10 @@ pub struct ClusterConfig {
     #[serde(default)]
     pub timeouts: TimeoutMode,
     pub lowered_limits: Option<LoweredLimits>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub regions: Option<Regions>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub round_trips: Option<RoundTrips>,
     #[serde(default)]
     pub timings: Timings,
     #[serde(default)]
@@ -97,6 +99,15 @@ impl Default for Timings {
             heartbeat_millis: 50,
             lease_clock_error_millis: None,
         }
+    }
+}
+
+impl Timings {
+    /// Lengthens the election timeouts, so that they need not grow for these regions.
+    pub fn fit(&mut self, regions: &Regions, round_trips: &RoundTrips) {
+        let least = 3 * round_trips.longest(regions).as_millis() as u64;
+        self.election_timeout_min_millis = self.election_timeout_min_millis.max(least);
+        self.election_timeout_max_millis = self.election_timeout_max_millis.max(2 * least);
     }
 }
 
@@ -181,6 +192,8 @@ impl ClusterConfig {
             log_format: LogFormat::default(),
             timeouts: TimeoutMode::default(),
             lowered_limits: None,
+            regions: None,
+            round_trips: None,
             timings: Timings::default(),
             storage: Storage::default(),
             clients: super::clients::Clients::default(),
@@ -238,6 +251,7 @@ impl ClusterConfig {
             }
         }
         self.validate_byzantine()?;
+        self.round_trips.iter().try_for_each(|times| times.check(self.regions.as_ref()))?;
         self.timings.slow.validate()?;
         self.clients.validate()?;
         self.requests.validate(self.consensus)?;

@@ -25,6 +25,7 @@ mod node_settings;
 pub mod operator;
 mod peer_urls;
 pub mod quota;
+mod regions;
 mod requests;
 mod rescue;
 pub mod retention;
@@ -40,7 +41,7 @@ pub mod user_name;
 
 pub use access::{AuditLevel, AuditSettings, LimitSettings, ROOT_USER, TokenSettings, UserLimits};
 pub use address::{Address, AddressError};
-pub use cluster::{ClusterConfig, MAX_NODES, Override, Supervision, Timings, new_cluster_id};
+pub use cluster::{ClusterConfig, Override, Supervision, Timings, new_cluster_id};
 pub use disk_fault::{DiskFaultPolicy, InvalidDiskFault};
 pub use endpoint::{CLIENT_PORT, Endpoint, HostPort, PEER_PORT};
 pub use file::{ConfigError, create_file, ignore_not_found, parse_toml, read_toml, replace_file};
@@ -53,6 +54,7 @@ pub use members::{Member, Members};
 pub use node::NodeConfig;
 pub use node_settings::NodeSettings;
 pub use peer_urls::{PeerEndpoint, PeerUrl, PeerUrls};
+pub use regions::{Region, Regions, RoundTrips};
 pub use requests::RequestSettings;
 pub use rescue::{outer_rescue_directory, rescue_directory, rescued_files};
 pub use slow_motion::SlowMotion;
@@ -64,3 +66,6 @@ pub use transport::Transport;
 
 /// File in a cluster's directory with the login that a run of `verify` has added, until it ends.
 pub const LOGIN_FILE: &str = "verify-login.json";
+
+/// Maximum number of nodes of a cluster. More on one machine are a mistake.
+pub const MAX_NODES: u32 = 31;

@@ -35,6 +35,7 @@ fn inspect(home: &Home, arguments: &str) -> Value {
     let output = exits_with(home, 0, &format!("kvctl snapshot inspect -o json {arguments}"));
     let mut facts: Value = serde_json::from_str(&output.out).unwrap();
     facts["file"].take();
+    facts["modified_millis"].take();
     facts
 }
 

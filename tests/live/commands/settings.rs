@@ -7,7 +7,9 @@ use serde_json::Value;
 use crate::support::{TestCluster, wait_until};
 
 /// These never change, or have a test of their own because they need more than a restart.
-const OTHERS: [&str; 8] = [
+const OTHERS: [&str; 10] = [
+    "regions",
+    "round_trips",
     "name",
     "id",
     "nodes",

@@ -6,6 +6,7 @@ use std::time::Instant;
 
 use crate::console::browser::Browser;
 use crate::console::http::{Console, url};
+use crate::console::learn::resize;
 use crate::support::{Kind, TestCluster};
 
 #[test]
@@ -290,4 +291,24 @@ fn the_report_of_a_byzantine_trial_names_no_leaders() {
         Browser::open(&format!("file://{}", run["report"].as_str().unwrap()), (1400, 900));
     page.until("document.body.innerText.includes('faults injected')");
     assert_eq!(page.evaluate("document.body.innerText.includes('leader changes ·')"), false);
+}
+
+#[test]
+#[ignore = "needs Chromium"]
+fn the_report_of_a_scenario_opens_with_its_steps_and_fits_a_phone() {
+    let cluster = TestCluster::local(1);
+    let file = cluster.file("day.toml");
+    let scenario = "name = 'day'\nteaches = 'A pause.'\nnodes = 1\nlasts = '3s'\n[[step]]\n\
+                    name = '<b>nap</b>'\ndo = 'pause 1'\nfor = '1s'\nexpect = '2 voters'\n";
+    std::fs::write(&file, scenario).unwrap();
+    let report = cluster.file("day.html");
+    assert_eq!(cluster.run(&format!("chaos run {file} --report {report}")).code, 4);
+    let mut page = Browser::open(&format!("file://{report}"), (390, 844));
+    page.until("document.querySelectorAll('.card')[2]?.querySelector('#plot')");
+    resize(&mut page, (390, 844));
+    assert_eq!(page.text("h1"), "day");
+    assert!(page.text(".steps").contains("1. <b>nap</b>"));
+    assert!(page.text(".steps .broken").starts_with("2 voters: 1"));
+    assert_eq!(page.evaluate("document.body.innerText.match(/not tested/g).length"), 1);
+    page.until("document.documentElement.scrollWidth <= 390");
 }

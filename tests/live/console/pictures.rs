@@ -87,3 +87,15 @@ fn report() {
     resize(&mut page, (1200, 1020));
     screenshot(&mut page, "report", "light");
 }
+
+#[test]
+#[ignore = "on request: make pictures"]
+fn game_day() {
+    let cluster = TestCluster::builder(Kind::Local, 1).start();
+    let report = cluster.file("report.html");
+    cluster.ok(&format!("chaos run game-day --up --report {report}"));
+    let mut page = Browser::open(&format!("file://{report}"), (1300, 1700));
+    page.until("document.querySelector('#plot')");
+    resize(&mut page, (1300, 1700));
+    screenshot(&mut page, "game-day", "light");
+}

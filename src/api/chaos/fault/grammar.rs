@@ -4,18 +4,21 @@
 //! groups = group { ("|" | "/" | space) group }        1,2|3,4,5    1,2/3,4,5    1,2 3,4,5
 //! group  = who { "," who }                            leader       1,followers
 //! links  = link { "," link }                          1:2,2-3      leader:followers
-//! link   = who ":" who | who "-" who                  one way, from left to right | both ways
+//!        | group arrow group                          1,2-3,4      every link between them
+//! link   = who arrow who
+//! arrow  = ":" | "-"                                  one way, from left to right | both ways
 //! ```
 //!
 //! `|` is the usual separator of groups, but it is also the shell's pipe, so `/` and a space mean
-//! the same. Spaces around `,` and `|` are ignored. There is no `>` for a direction, because the
-//! shell uses it, too.
+//! the same. They also separate `links`. Spaces around `,` and `|` are ignored. There is no `>` for
+//! a direction, because the shell uses it, too.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
 
 use super::{LinkSelector, Links};
 use crate::node_selector::NodeSelector;
+use kvraft_config::Region;
 use kvraft_text::diagnostic::Diagnostic;
 use kvraft_text::spanned::SpannedText;
 use kvraft_types::NodeId;
@@ -31,6 +34,8 @@ pub struct SelectorParser {
     pub clients: Vec<(String, Range<usize>)>,
     /// True if a client has the name `follower`. In a partition, the word then means that client.
     pub follower_is_client: bool,
+    /// Regions whose names select their nodes, even if a client has the same name.
+    pub regions: BTreeSet<Region>,
 }
 
 /// Selector with the word that names it.
@@ -41,7 +46,7 @@ impl SelectorParser {
     pub fn groups(&mut self, all: SpannedText<'_>) -> Result<Vec<Vec<NodeSelector>>, Diagnostic> {
         let without = all.text.strip_suffix("the rest").map(str::trim_end);
         let text = without.and_then(|text| text.strip_suffix(['|', '/'])).unwrap_or(all.text);
-        let groups = any_groups(SpannedText { text, ..all })?;
+        let groups = any_groups(SpannedText { text, ..all }, &self.regions)?;
         let mut seen = BTreeSet::new();
         if let Some((who, word)) = groups.iter().flatten().find(|(who, _)| !seen.insert(*who)) {
             return Err(word.error(format!("{who} is listed twice")));
@@ -63,31 +68,54 @@ impl SelectorParser {
         }
     }
 
-    /// Parses links such as `1:2,2-3`.
+    /// Parses the name of a known region.
+    pub fn region(&self, word: SpannedText<'_>) -> Result<Region, Diagnostic> {
+        let known = word.text.parse().ok().filter(|region| self.regions.contains(region));
+        known.ok_or_else(|| {
+            let names = Vec::from_iter(self.regions.iter().map(Region::to_string));
+            let error = word.error(format!("there is no region `{}`", word.text));
+            error.near(word.text, names.iter().map(String::as_str))
+        })
+    }
+
+    /// Parses links such as `1:2,2-3` or `1,2-3,4`.
     pub fn links(&mut self, all: SpannedText<'_>) -> Result<Links, Diagnostic> {
-        let mut tokens = Tokens { rest: all, follows_word: false };
+        let mut tokens = Tokens { rest: all, follows_word: false, regions: &self.regions };
         let mut links = Vec::new();
         let mut ends = Vec::new();
         loop {
-            let (from, from_word) = tokens.selector()?;
-            let (arrow, place) = tokens.take();
-            let Token::Arrow { both } = arrow else {
-                return Err(place.error("`:` (one way) or `-` (both ways) is missing here"));
-            };
-            let (to, to_word) = tokens.selector()?;
-            if from == to && matches!(to, NodeSelector::Node(_) | NodeSelector::Follower) {
-                return Err(to_word.error(format!("node {to} has no link to itself")));
+            let (mut from, mut token, mut place) = tokens.group()?;
+            let mut is_list = false;
+            loop {
+                let Token::Arrow { both } = token else {
+                    return Err(place.error("`:` (one way) or `-` (both ways) is missing here"));
+                };
+                let mut to;
+                (to, token, place) = tokens.group()?;
+                // In a list, the last word before an arrow begins the next link.
+                let next = match token {
+                    Token::Arrow { .. } if to.len() == 1 => {
+                        return Err(place.error("`,` is missing here"));
+                    }
+                    Token::Arrow { .. } => to.pop(),
+                    _ => None,
+                };
+                is_list |= next.is_some();
+                if is_list && let Some((_, word)) = from.get(1).or(to.get(1)) {
+                    return Err(
+                        word.error("this is ambiguous: put a space between links of groups")
+                    );
+                }
+                links.extend(links_between(&from, &to, both)?);
+                ends.extend(from.into_iter().chain(to));
+                let Some(next) = next else { break };
+                from = vec![next];
             }
-            links.push(LinkSelector { from, to, both });
-            ends.extend([(from, from_word), (to, to_word)]);
-            match tokens.take() {
-                (Token::End, _) => break,
-                (Token::Comma | Token::Bar, _) => {}
-                (_, place) => return Err(place.error("`,` is missing here")),
+            if token == Token::End {
+                self.record(&ends);
+                return Ok(Links::These(links));
             }
         }
-        self.record(&ends);
-        Ok(Links::These(links))
     }
 
     fn record(&mut self, named: &[Named<'_>]) {
@@ -100,26 +128,43 @@ impl SelectorParser {
 }
 
 /// Parses nodes with any separators, in the order of the text. A node may be repeated.
-pub fn nodes(text: &str) -> Result<Vec<NodeSelector>, String> {
-    let groups = any_groups(SpannedText { text, at: 0 }).map_err(|error| error.what)?;
+pub fn nodes(text: &str, regions: &BTreeSet<Region>) -> Result<Vec<NodeSelector>, String> {
+    let groups = any_groups(SpannedText { text, at: 0 }, regions).map_err(|error| error.what)?;
     Ok(groups.into_iter().flatten().map(|(who, _)| who).collect())
 }
 
-fn any_groups(all: SpannedText<'_>) -> Result<Vec<Vec<Named<'_>>>, Diagnostic> {
-    let mut tokens = Tokens { rest: all, follows_word: false };
+fn any_groups<'t>(
+    all: SpannedText<'t>,
+    regions: &BTreeSet<Region>,
+) -> Result<Vec<Vec<Named<'t>>>, Diagnostic> {
+    let mut tokens = Tokens { rest: all, follows_word: false, regions };
     let mut groups = Vec::new();
-    let mut group = Vec::new();
     loop {
-        group.push(tokens.selector()?);
-        match tokens.take() {
-            (Token::End, _) => break,
-            (Token::Bar, _) => groups.push(std::mem::take(&mut group)),
-            (Token::Comma, _) => {}
-            (_, place) => return Err(place.error("this is a link; groups are written 1,2|3,4,5")),
+        let (group, token, place) = tokens.group()?;
+        groups.push(group);
+        match token {
+            Token::End => return Ok(groups),
+            Token::Bar => {}
+            _ => return Err(place.error("this is a link; groups are written 1,2|3,4,5")),
         }
     }
-    groups.push(group);
-    Ok(groups)
+}
+
+fn links_between(
+    senders: &[Named<'_>],
+    receivers: &[Named<'_>],
+    both: bool,
+) -> Result<Vec<LinkSelector>, Diagnostic> {
+    let mut links = Vec::new();
+    for &(from, _) in senders {
+        for &(to, word) in receivers {
+            if from == to && matches!(to, NodeSelector::Node(_) | NodeSelector::Follower) {
+                return Err(word.error(format!("node {to} has no link to itself")));
+            }
+            links.push(LinkSelector { from, to, both });
+        }
+    }
+    Ok(links)
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -136,12 +181,13 @@ enum Token {
 }
 
 /// Tokens of a text. A space between two words is a bar.
-struct Tokens<'t> {
+struct Tokens<'t, 'r> {
     rest: SpannedText<'t>,
     follows_word: bool,
+    regions: &'r BTreeSet<Region>,
 }
 
-impl<'t> Tokens<'t> {
+impl<'t> Tokens<'t, '_> {
     /// Removes the next token, and returns it with its position. Only a word has a text.
     fn take(&mut self) -> (Token, SpannedText<'t>) {
         let text = self.rest.text.trim_start();
@@ -162,10 +208,29 @@ impl<'t> Tokens<'t> {
         (token, SpannedText { text: if self.follows_word { &text[..length] } else { "" }, at })
     }
 
-    fn selector(&mut self) -> Result<Named<'t>, Diagnostic> {
-        match self.take() {
-            (Token::Word, word) => Ok((word.parse(str::parse)?, word)),
-            (_, place) => Err(place.error("expected a node's number or a role")),
+    /// Removes selectors with commas between them. Returns them with the token that follows.
+    fn group(&mut self) -> Result<(Vec<Named<'t>>, Token, SpannedText<'t>), Diagnostic> {
+        let mut group = Vec::new();
+        loop {
+            group.push(match self.take() {
+                (Token::Word, word) => (word.parse(|text| self.selector(text))?, word),
+                (_, place) => return Err(place.error("expected a node's number or a role")),
+            });
+            match self.take() {
+                (Token::Comma, _) => {}
+                (token, place) => return Ok((group, token, place)),
+            }
+        }
+    }
+
+    fn selector(&self, text: &str) -> Result<NodeSelector, String> {
+        match text.parse() {
+            Ok(region) if self.regions.contains(&region) => Ok(NodeSelector::Region(region)),
+            Ok(_) if !self.regions.is_empty() => {
+                let names = Vec::from_iter(self.regions.iter().map(Region::to_string)).join(", ");
+                Err(format!("`{text}` is not a node, a role or one of the regions {names}"))
+            }
+            _ => text.parse(),
         }
     }
 }
@@ -226,6 +291,24 @@ mod tests {
             "`1>2` is not a node: write its number, or leader, follower, followers, majority, \
              minority, all"
         );
+    }
+
+    #[test]
+    fn a_link_joins_two_groups_unless_it_is_part_of_a_list() {
+        let regions = ["eu", "us"].map(|name| name.parse().unwrap()).into();
+        let mut parser = SelectorParser { regions, ..SelectorParser::default() };
+        let mut links = |text| match parser.links(SpannedText { text, at: 0 }) {
+            Ok(Links::These(links)) => crate::fault::command::list(&links),
+            Ok(Links::All) => unreachable!(),
+            Err(error) => error.what,
+        };
+        assert_eq!(links("1,2-3,4"), "1-3,1-4,2-3,2-4");
+        assert_eq!(links("1-2,3-4"), "1-2,3-4");
+        assert_eq!(links("eu:us,5 1,2-3"), "eu:us,eu:5,1-3,2-3");
+        for text in ["1,2-3,4-5", "1-2,3,4-5", "1-2,3-4,5"] {
+            assert!(links(text).starts_with("this is ambiguous"), "{text}");
+        }
+        assert_eq!(links("eu-uk"), "`uk` is not a node, a role or one of the regions eu, us");
     }
 
     #[test]

@@ -11,7 +11,7 @@ use kvraft_types::NodeId;
 
 type Nodes = BTreeSet<NodeId>;
 
-/// True if the selected nodes depend on who leads.
+/// True if the selected nodes depend on who leads, or on where they are.
 fn is_role(selector: &NodeSelector) -> bool {
     !matches!(selector, NodeSelector::Node(_) | NodeSelector::All)
 }
@@ -103,7 +103,7 @@ mod tests {
     fn start(nodes: u64, spec: FaultSpec) -> Fault {
         let (all, leader) = ((1..=nodes).map(NodeId).collect::<Nodes>(), Some(NodeId(2)));
         let progress = ClusterProgress { leader, ..ClusterProgress::default() };
-        let view = ClusterView { voters: all.clone(), all, leader, progress };
+        let view = ClusterView { voters: all.clone(), all, leader, progress, ..Default::default() };
         let injection = Injection::new(spec, "");
         injection.start(FaultId(1), &view, FaultModel::Crash, 0).unwrap()
     }

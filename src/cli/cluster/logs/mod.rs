@@ -17,13 +17,13 @@ use self::line::LogLine;
 use self::merge::LogMerger;
 use self::tail::Tail;
 use crate::Global;
+use crate::common::connection;
 use crate::common::job::{Job, Needs};
-use crate::common::{connection, units};
+use crate::common::time_range::TimeRange;
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format};
 use kvraft_config::ClusterDirectory;
 use kvraft_text::units::timestamp;
-use kvraft_text::unix_millis;
 use kvraft_types::NodeId;
 
 /// Interval between reads of the files with `-f`.
@@ -45,6 +45,7 @@ Examples:
   kvctl cluster logs
   kvctl cluster logs --node 3 -n 100
   kvctl cluster logs --since 5m
+  kvctl cluster logs --since 14:05 --until 14:06:30
   kvctl cluster logs -f                 follow new lines until Ctrl-C
   kvctl cluster logs -f --level warn    only warnings and errors
   kvctl cluster up --log-format json    log one JSON object per line, for other programs
@@ -64,9 +65,8 @@ pub struct Logs {
     #[arg(long, value_name = "error|warn|info|debug|trace", default_value = "trace",
           hide_default_value = true, value_parser = parse_level)]
     pub level: Level,
-    /// Show only lines of this age or less, such as 10m
-    #[arg(long, value_name = "TIME", value_parser = units::parse_positive_duration)]
-    pub since: Option<Duration>,
+    #[command(flatten)]
+    pub range: TimeRange,
     /// Number of most recent lines to show [default: 50, or 20000 with --since]
     #[arg(short = 'n', long, value_name = "N",
           value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
@@ -75,18 +75,17 @@ pub struct Logs {
 
 impl Logs {
     pub(crate) fn line_limit(&self) -> u32 {
-        self.lines.unwrap_or(if self.since.is_some() { 20_000 } else { 50 })
+        self.lines.unwrap_or(if self.range.since.is_some() { 20_000 } else { 50 })
     }
 
     /// Returns the lines to show first, among those that are sorted by time.
     pub(crate) fn newest<'l>(&self, lines: &'l [LogLine]) -> &'l [LogLine] {
-        let too_many = lines.len().saturating_sub(self.line_limit() as usize);
-        let too_old = self.since.map_or(0, |age| {
-            let age = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
-            let first = timestamp(unix_millis().saturating_sub(age));
-            lines.partition_point(|line| line.time < first)
-        });
-        &lines[too_many.max(too_old)..]
+        // A line has microseconds, which sort before the `Z` of the same millisecond.
+        let after = |millis| lines.partition_point(|line| line.time < timestamp(millis));
+        let before = |millis: u64| after(millis.saturating_sub(1));
+        let end = self.range.until.map_or(lines.len(), after);
+        let too_many = end.saturating_sub(self.line_limit() as usize);
+        &lines[self.range.since.map_or(0, before).clamp(too_many, end)..end]
     }
 }
 
@@ -99,6 +98,7 @@ pub fn job(command: Logs) -> Job {
 }
 
 async fn run(global: &Global, command: Logs) -> CommandResult {
+    command.range.check().map_err(Failure::usage)?;
     let directory = global.cluster().directory()?;
     let mut files = LogFiles::default();
     files.update(global, &directory, command.node)?;

@@ -16,7 +16,7 @@ use crate::cluster::logs::{Logs, POLL_INTERVAL, print};
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Progress};
 
-/// Number of lines of each host that are searched for those of a `--level`.
+/// Number of lines of each host that are searched for those of a `--level` or an `--until`.
 const SEARCHED_LINES: u32 = 20_000;
 
 /// Number of old lines with which `--follow` begins. They close the gap after the first read.
@@ -26,9 +26,10 @@ const OVERLAP_LINES: u32 = 1_000;
 const MAX_LINE_BYTES: u64 = 1 << 20;
 
 pub async fn run(global: &Global, shell: &Shell, hosts: &Hosts, command: &Logs) -> CommandResult {
+    command.range.check().map_err(Failure::usage)?;
     let hosts = hosts.select(command.node)?;
     let count = match command.level {
-        Level::TRACE => command.line_limit(),
+        Level::TRACE if command.range.until.is_none() => command.line_limit(),
         _ => command.line_limit().max(SEARCHED_LINES),
     };
     let progress = Progress::spinner("reading the hosts' logs");

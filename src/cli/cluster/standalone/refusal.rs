@@ -13,6 +13,7 @@ use crate::Global;
 use crate::cluster::logs::Logs;
 use crate::cluster::node::{Node, Targets};
 use crate::common::follower;
+use crate::common::units::timestamp;
 use crate::failure::Failure;
 use kvraft_chaos::{NodeSelector, select_nodes};
 use kvraft_control::{Action, State};
@@ -69,7 +70,8 @@ fn logs_arguments(logs: &Logs) -> Vec<String> {
     words.extend(logs.node.map(|node| format!("--node={node}")));
     let level = logs.level.as_str().to_lowercase();
     words.extend((logs.level != Level::TRACE).then(|| format!("--level={level}")));
-    words.extend(logs.since.map(|age| format!("--since={}ms", age.as_millis())));
+    words.extend(logs.range.since.map(|time| format!("--since={}", timestamp(time))));
+    words.extend(logs.range.until.map(|time| format!("--until={}", timestamp(time))));
     words.push(format!("--lines={}", logs.line_limit()));
     words.extend(logs.follow.then(|| "--follow".to_owned()));
     words

@@ -1,13 +1,15 @@
 //! `kvctl snapshot inspect`: verifies a snapshot file and shows its contents.
 
-use std::path::PathBuf;
+use std::fs::Metadata;
+use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
 
 use serde::Serialize;
 
 use super::decryption::Decryption;
 use crate::Global;
 use crate::common::job::{Job, Needs};
-use crate::common::units::short_size;
+use crate::common::units::{short_size, timestamp};
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format, format_ids};
 use kvraft_backup_file::{Contents, Summary};
@@ -25,10 +27,11 @@ Examples:
   kvctl snapshot inspect backup.snap
   kvctl snapshot inspect backup.snap -o json | jq .revision
 
-JSON fields: schema_version, file, bytes, format_version, cluster, index, term, voters, learners,
-revision, keys, sessions, state_hash, compacted_revision, leases, users, roles, auth_enabled,
-stored_bytes, etcd (null, or: version, term, has_checksum, alarms, detached_keys, unsupported). For
-etcd, format_version, cluster, voters and learners are zero or empty.")]
+JSON fields: schema_version, file, modified_millis (null for a pipe), bytes, format_version,
+cluster, index, term, voters, learners, revision, keys, sessions, state_hash, compacted_revision,
+leases, users, roles, auth_enabled, stored_bytes, etcd (null, or: version, term, has_checksum,
+alarms, detached_keys, unsupported). For etcd, format_version, cluster, voters and learners are zero
+or empty.")]
 pub struct Inspect {
     /// Snapshot to inspect
     #[arg(value_name = "FILE")]
@@ -40,7 +43,8 @@ pub struct Inspect {
 /// JSON output of the command.
 #[derive(Serialize)]
 struct SnapshotInspectOutput<'a> {
-    file: &'a std::path::Path,
+    file: &'a Path,
+    modified_millis: Option<u64>,
     #[serde(flatten)]
     facts: &'a Summary,
 }
@@ -54,17 +58,26 @@ async fn run(global: &Global, command: &Inspect) -> CommandResult {
     let load = move || Contents::load(&source).map(|contents| contents.summary);
     let facts = super::with_progress("checking the snapshot", load).await??;
     facts.caveat().into_iter().for_each(output::warn);
+    let modified_millis = modified_millis(&command.file);
     match global.output {
-        Format::Json => {
-            output::json(&SnapshotInspectOutput { file: &command.file, facts: &facts })?
-        }
+        Format::Json => output::json(&SnapshotInspectOutput {
+            file: &command.file,
+            modified_millis,
+            facts: &facts,
+        })?,
         Format::Name => output::verbatim(command.file.display().to_string())?,
-        Format::Table => print(&facts)?,
+        Format::Table => print(&facts, modified_millis)?,
     }
     Ok(0)
 }
 
-fn print(summary: &Summary) -> Result<(), Failure> {
+/// A snapshot holds no date, so this returns that of its file. A pipe has none.
+fn modified_millis(file: &Path) -> Option<u64> {
+    let modified = std::fs::metadata(file).ok().filter(Metadata::is_file)?.modified().ok()?;
+    modified.duration_since(UNIX_EPOCH).ok()?.as_millis().try_into().ok()
+}
+
+fn print(summary: &Summary, modified_millis: Option<u64>) -> Result<(), Failure> {
     output::line(summary.to_string())?;
     match &summary.etcd {
         Some(etcd) => print_etcd(etcd)?,
@@ -75,7 +88,9 @@ fn print(summary: &Summary) -> Result<(), Failure> {
     output::line(format!("leases      {}", summary.leases))?;
     output::line(format!("users       {}; authentication is {auth}", summary.users))?;
     output::line(format!("roles       {}", summary.roles))?;
-    output::line(format!("stored      {} of kvraft's quota", short_size(summary.stored_bytes)))
+    output::line(format!("stored      {} of kvraft's quota", short_size(summary.stored_bytes)))?;
+    let date = modified_millis.map(|millis| format!("file date   {}", timestamp(millis)));
+    date.into_iter().try_for_each(output::line)
 }
 
 fn print_etcd(etcd: &EtcdFacts) -> Result<(), Failure> {

@@ -14,6 +14,7 @@ use std::time::Duration;
 use super::{ClusterHandle, Kind};
 use kvraft_advice::Command;
 use kvraft_config::HostPort;
+use kvraft_config::Region;
 use kvraft_consensus::FaultModel;
 use kvraft_control::LeaderTransfer;
 use kvraft_engine::Feature;
@@ -32,6 +33,7 @@ pub struct Addition {
     /// Node whose interrupted addition to continue.
     pub node: Option<NodeId>,
     pub is_learner: bool,
+    pub region: Option<Region>,
     /// Address of a member whose process the operator starts.
     pub peer_url: Option<String>,
     pub timeout: Duration,
@@ -78,6 +80,9 @@ impl<'a> Members<'a> {
 
     pub async fn add(&self, addition: Addition) -> Result<Change, Failure> {
         match self.survey().await? {
+            Some(_) if addition.region.is_some() => {
+                Err(Failure::usage("--region needs a cluster on this machine"))
+            }
             Some(survey) => self.conclude(foreign::add(self.cluster, &survey, addition).await),
             None => supervised::add(self.cluster, addition).await,
         }

@@ -6,7 +6,7 @@ use super::etcd_nodes;
 use crate::{ClusterHandle, Kind, etcd_cluster};
 use kvraft_config::MAX_NODES;
 use kvraft_config::etcd::NAME_PREFIX;
-use kvraft_control::SupervisorClient;
+use kvraft_control::{ClusterStatus, SupervisorClient};
 use kvraft_etcd_client::pb;
 use kvraft_etcd_client::survey::Survey;
 use kvraft_failure::Failure;
@@ -14,7 +14,7 @@ use kvraft_types::NodeId;
 
 const LEADER: &str = "leader";
 
-/// Number, name or hexadecimal ID of a member, or `leader`.
+/// Number, name or hexadecimal ID of a member, its region, or `leader`.
 #[derive(Clone, Debug)]
 pub struct MemberName(String);
 
@@ -38,6 +38,12 @@ fn node_number(text: &str) -> Option<NodeId> {
 }
 
 impl MemberName {
+    /// Returns the nodes of the region with this name.
+    pub(super) fn region_nodes(&self, status: &ClusterStatus) -> Vec<NodeId> {
+        let placed = status.network.nodes.iter();
+        placed.filter(|(_, region)| self.0.parse() == Ok(**region)).map(|(node, _)| *node).collect()
+    }
+
     /// Returns the node of a cluster with a supervisor. The supervisor refuses an unknown number.
     pub(super) async fn among_nodes(
         &self,
@@ -49,6 +55,14 @@ impl MemberName {
             return status
                 .leader
                 .ok_or_else(|| Failure::no_quorum("no leader is known: name a node by its ID"));
+        }
+        match self.region_nodes(&status)[..] {
+            [] => {}
+            [node] => return Ok(node),
+            [first, ..] => {
+                let problem = format!("{} has several nodes: name one, such as {first}", self.0);
+                return Err(Failure::usage(problem));
+            }
         }
         let unknown = |why| Failure::usage(format!("there is no node {}: {why}", self.0));
         let number = node_number(&self.0);

@@ -10,9 +10,10 @@ use crate::nodes::list;
 use crate::supervision::follow;
 use crate::{ClusterHandle, Kind, etcd_commands, token};
 use kvraft_advice::Advice;
+use kvraft_config::Region;
 use kvraft_config::etcd::NAME_PREFIX;
 use kvraft_consensus::roster::{Absence, Member, MemberRole};
-use kvraft_control::{ClusterStatus, LeaderTransfer, MembershipIntent, SupervisorClient};
+use kvraft_control::{ClusterStatus, LeaderTransfer, MembershipIntent, State, SupervisorClient};
 use kvraft_failure::{Cause, Failure};
 use kvraft_types::NodeId;
 
@@ -24,7 +25,7 @@ pub struct Added {
 }
 
 pub async fn add(cluster: &ClusterHandle, addition: Addition) -> Result<Change, Failure> {
-    let Addition { node, is_learner, peer_url, timeout } = addition;
+    let Addition { node, is_learner, region, peer_url, timeout } = addition;
     if cluster.hosts().is_some() {
         return Err(Failure::failed("a host joins and gets its vote by itself"));
     }
@@ -38,7 +39,7 @@ pub async fn add(cluster: &ClusterHandle, addition: Addition) -> Result<Change, 
     {
         return Ok(Change::Unneeded(node));
     }
-    let failure = match add_node(cluster, &supervisor, node, is_learner, timeout).await {
+    let failure = match add_node(cluster, &supervisor, node, region, is_learner, timeout).await {
         Ok(added) => return Ok(made(&supervisor, added.node).await),
         Err(failure) => failure,
     };
@@ -48,6 +49,8 @@ pub async fn add(cluster: &ClusterHandle, addition: Addition) -> Result<Change, 
     // The addition may finish by itself, and without the ID another one would begin.
     if let Some(node) = node.or(joining.map(|state| state.node)) {
         again = again.option("--id", node);
+    } else if let Some(region) = region {
+        again = again.option("--region", region);
     }
     Err(failed_change(cluster, failure, Some(again.args(is_learner.then_some("--learner")))))
 }
@@ -57,11 +60,12 @@ pub async fn add_node(
     cluster: &ClusterHandle,
     supervisor: &SupervisorClient,
     node: Option<NodeId>,
+    region: Option<Region>,
     is_learner: bool,
     timeout: Duration,
 ) -> Result<Added, Failure> {
     let _token = token::lend(cluster, supervisor).await?;
-    let call = supervisor.member_add(node, is_learner, timeout);
+    let call = supervisor.member_add_in(region, node, is_learner, timeout);
     let node = follow(cluster, supervisor, "adding a node", call).await?;
     Ok(Added { node, commands: report_addition(cluster, supervisor, node, is_learner).await })
 }
@@ -137,13 +141,24 @@ pub async fn transfer(
 ) -> Result<LeaderTransfer, Failure> {
     let supervisor = cluster.supervisor().await?;
     let to = match to {
-        Some(name) => Some(name.among_nodes(cluster, &supervisor).await?),
+        Some(name) => match successor_in(name, &supervisor.status().await?) {
+            Some(node) => Some(node),
+            None => Some(name.among_nodes(cluster, &supervisor).await?),
+        },
         None => None,
     };
     let _token = token::lend(cluster, &supervisor).await?;
     let call = supervisor.transfer(to, timeout);
     let transferred = follow(cluster, &supervisor, "transferring leadership", call).await;
     transferred.map_err(|failure| failed_transfer(cluster, failure))
+}
+
+/// Returns the best node to lead from a region: the leader, or else a voter that is up.
+fn successor_in(region: &MemberName, status: &ClusterStatus) -> Option<NodeId> {
+    let is_running = |node| status.node(node).is_some_and(|known| known.state == State::Running);
+    let is_fit = |node| is_running(node) && has_role(status, node, false);
+    let nodes = region.region_nodes(status).into_iter();
+    nodes.min_by_key(|node| (status.leader != Some(*node), !is_fit(*node)))
 }
 
 /// Fails if too many members of an etcd stay down for any change to be committed.

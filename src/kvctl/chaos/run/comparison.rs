@@ -29,11 +29,13 @@ pub async fn run(
     scenario: &Scenario,
     interrupt: &mut Interrupt,
 ) -> CommandResult {
-    if [&command.files.history, &command.files.report, &command.files.junit]
+    if [&command.files.history, &command.files.report, &command.files.junit, &command.markdown]
         .into_iter()
         .any(Option::is_some)
     {
-        return Err(Failure::usage("--history, --report and --junit need a single --consensus"));
+        return Err(Failure::usage(
+            "--history, --report, --junit and --markdown need a single --consensus",
+        ));
     }
     let configs = command.consensus.iter().map(|it| temporary_config(global, scenario, *it));
     let mut results = Vec::new();

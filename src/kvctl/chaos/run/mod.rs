@@ -4,6 +4,7 @@
 //! scenario's clients and faults, and prints the results.
 
 mod comparison;
+mod fit;
 mod render;
 
 use std::collections::BTreeSet;
@@ -11,6 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use self::fit::{Monitoring, Target};
 use super::lint::load;
 use crate::experiment::accept::AcceptArgs;
 use crate::experiment::no_room;
@@ -19,27 +21,25 @@ use kvraft_cli::Global;
 use kvraft_cli::cluster::engine_options::EngineOptions;
 use kvraft_cli::common::interrupt::Interrupt;
 use kvraft_cli::common::job::{Job, Needs};
-use kvraft_cli::common::output_files::{self, OutputFileArgs, OutputFiles};
+use kvraft_cli::common::output_files::{self, FileKind, OutputFileArgs, OutputFiles};
 use kvraft_cli::common::temporary_cluster::TemporaryCluster;
 use kvraft_cli::failure::{CommandResult, Exit, Failure};
 use kvraft_cli::output;
 use kvraft_config::{ClusterConfig, ClusterDirectory, Home};
 use kvraft_consensus::Algorithm;
-use kvraft_control::ClusterStatus;
+use kvraft_control::{ClusterStatus, MonitoringRequest, SupervisorClient};
 use kvraft_evidence::evidence_file;
 use kvraft_evidence::keys::public_keys_file;
 use kvraft_scenario::Scenario;
-use kvraft_scenario::lint::{check_cluster, check_leaderless};
+use kvraft_scenario::lint::check_cluster;
 use kvraft_supervisor::engine::Feature;
 use kvraft_supervisor::launch::StartOptions;
 use kvraft_trial::convictions::evidence_copy;
-use kvraft_trial::engine_fit::check_engine;
 use kvraft_trial::experiment::cluster::RunningCluster;
 use kvraft_trial::experiment::watchdog::SupervisorWatchdog;
 use kvraft_trial::experiment::{End, Experiment};
-use kvraft_trial::program_link::check_without_program;
 use kvraft_trial::scenario_faults::{self, ScenarioFaults, ScenarioResult};
-use kvraft_trial::{Trial, TrialOptions, TrialVerdict, maintenance};
+use kvraft_trial::{Trial, TrialOptions, TrialVerdict, maintenance, report};
 use kvraft_types::NodeId;
 
 /// Run a scenario on a live cluster: its steps, its clients and its expectations
@@ -59,22 +59,23 @@ Examples:
   kvctl chaos run half-dead-leader --up
   kvctl chaos run ops/scenarios/paused-leader.toml --report report.html
   kvctl chaos run byzantine/lying-leader --up --consensus raft,bft
-  kvctl chaos run bridge --engine etcd
+  kvctl chaos run game-day --up --report report.html --markdown summary.md
+  kvctl chaos run game-day --engine etcd --skip-unsupported
   kvctl chaos run rings --up -o json | jq .expectations
 
 Without --history and --report, both files are written to the cluster's directory (verify/…), or
 with --up to .verify/… next to the clusters. The files of the last five runs are kept.
 
-Exit codes: 0 all expectations held; 4 an expectation failed, a step never began, or the history is
-contradictory; 5 something could not be checked; 2 the scenario is invalid or does not fit this
-cluster; 130 interrupted, without a violation so far.
+Exit codes: 0 all expectations held; 4 an expectation or a command failed, a step never began, or
+the history is contradictory; 5 something could not be checked; 2 the scenario is invalid or does
+not fit this cluster; 130 interrupted, without a violation so far.
 
 JSON fields: those of kvctl verify, such as schema_version, seed, verdict (valid, violation,
-unknown), reason, interrupted, checks, known_bugs, history and report; scenario; steps: line, text,
-began_seconds, ended_seconds; never_began: line, why; expectations: line, text, held (yes, no,
-unknown), measured; told: seconds, what. With two algorithms: schema_version, runs: consensus and
-these fields; the exit code is that of the worse verdict. With --list: schema_version, scenarios
-(names).")]
+unknown), reason, interrupted, checks, known_bugs, history and report; scenario; steps: line, name,
+text, began_seconds, ended_seconds; skipped: line, text, why; never_began: line, why; expectations:
+line, text, held (yes, no, unknown), measured; told: seconds, what. With two algorithms:
+schema_version, runs: consensus and these fields; the exit code is that of the worse verdict. With
+--list: schema_version, scenarios (names).")]
 pub struct Run {
     /// Scenario to run: a file, or the name of a built-in one
     #[arg(value_name = "FILE", required = true)]
@@ -97,6 +98,15 @@ pub struct Run {
     pub accept: AcceptArgs,
     #[command(flatten)]
     pub files: OutputFileArgs,
+    /// File for the steps and their results as Markdown
+    #[arg(long, value_name = "FILE")]
+    pub markdown: Option<PathBuf>,
+    /// Allow the steps `run`, which are shell commands
+    #[arg(long)]
+    pub allow_commands: bool,
+    /// Leave out the steps that the engine lacks, and the expectations on alerts without Prometheus
+    #[arg(long)]
+    pub skip_unsupported: bool,
     /// Proceed even if a step outlasts `heal`, or on a protected cluster
     #[arg(long)]
     pub yes: bool,
@@ -106,6 +116,10 @@ pub struct Run {
 
 /// Time allowed for checking the history.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// A new Prometheus scrapes the nodes one after the other. Until it has evaluated its rules with
+/// all of them, an alert with a short window takes the last ones for missing.
+const ALERT_WARM_UP: Duration = Duration::from_secs(4);
 /// Clock error configured for a new cluster if leaders are to serve reads by lease.
 pub const CLOCK_ERROR_MILLIS: u64 = 5;
 
@@ -121,15 +135,9 @@ async fn run(global: &Global, mut command: Run) -> CommandResult {
     let Some(file) = command.file.clone() else { return list(global) };
     let mut interrupt = Interrupt::new()?;
     let engine = if command.up { command.engine.engine() } else { global.cluster().engine() };
-    let fits_core = |scenario: &Scenario, algorithms: &[Algorithm]| {
-        let mut errors = check_engine(scenario, engine);
-        errors.extend(check_without_program(scenario));
-        if algorithms.iter().any(|it| !it.capabilities().stable_leader) {
-            errors.extend(check_leaderless(scenario));
-        }
-        errors
-    };
-    let scenario = load(&file, |it| fits_core(it, &command.consensus))?;
+    let monitoring = if command.up { Monitoring::OfNewCluster } else { Monitoring::Unknown };
+    let target = Target { engine, algorithms: &command.consensus, monitoring };
+    let scenario = load(&file, |scenario| target.fit(&command, scenario))?;
     let has_taken_flags = command.engine.add_flags(&scenario.etcd_flags);
     let needs_flags = !scenario.etcd_flags.is_empty() && !engine.supports(Feature::NodeSettings);
     if needs_flags && !has_taken_flags {
@@ -143,8 +151,13 @@ async fn run(global: &Global, mut command: Run) -> CommandResult {
         command.engine.check_existing(&directory)?;
         let status = supervisor.status().await?;
         let nodes: BTreeSet<NodeId> = status.nodes.iter().map(|state| state.node).collect();
-        let fits = |it: &Scenario| {
-            [check_cluster(it, &nodes), fits_core(it, &[status.consensus()])].concat()
+        // A supervisor for other machines has no Prometheus.
+        let sidecars = supervisor.ops(&MonitoringRequest::Look).await.unwrap_or_default();
+        let monitoring = Monitoring::Running(&sidecars);
+        let target = Target { engine, algorithms: &[status.consensus()], monitoring };
+        let fits = |scenario: &mut Scenario| {
+            [check_cluster(scenario, &nodes, &status.network), target.fit(&command, scenario)]
+                .concat()
         };
         let scenario = load(&file, fits).map_err(|failure| failure.next(hint))?;
         require_lease_reads(&scenario, &directory)?;
@@ -185,6 +198,11 @@ fn temporary_config(
     let mut config = ClusterConfig::new(global.name.clone(), scenario.nodes as u32);
     config.consensus = algorithm;
     config.timings.lease_clock_error_millis = scenario.lease.then_some(CLOCK_ERROR_MILLIS);
+    if let Some(regions) = &scenario.regions {
+        config.timings.fit(regions, &scenario.round_trips);
+        config.regions = Some(regions.clone());
+        config.round_trips = Some(scenario.round_trips.clone());
+    }
     let unfit = |why| format!("{} does not fit --consensus {algorithm}: {why}", scenario.file);
     config.validate().map_err(|why| Failure::usage(unfit(why)))?;
     Ok(config)
@@ -202,6 +220,14 @@ async fn run_on_new_cluster(
     let cluster = TemporaryCluster::new(&config, &engine)?;
     on_new_cluster(cluster, config.nodes, interrupt, async |cluster, _, interrupt| {
         let runs = output_files::temporary_runs_directory(&Home::from_environment()?);
+        if scenario.needs_alerts() {
+            let _progress =
+                output::Progress::spinner("waiting until Prometheus monitors every node");
+            let supervisor =
+                SupervisorClient::connect(&cluster.directory.supervisor_address()).await?;
+            supervisor.ops(&fit::monitoring_request(&scenario)?).await?;
+            tokio::time::sleep(ALERT_WARM_UP).await;
+        }
         let start_options = TemporaryCluster::start_options();
         let watchdog = SupervisorWatchdog { directory: &cluster.directory, start_options };
         run_scenario(global, command, scenario, watchdog, &runs, interrupt).await
@@ -278,6 +304,11 @@ async fn run_scenario(
     let scenario = Arc::new(scenario);
     let seed = command.seed.unwrap_or(scenario.seed);
     let output_files = OutputFiles::choose(&command.files, runs, seed)?;
+    command
+        .markdown
+        .iter()
+        .try_for_each(|path| output_files::check_writable(path, FileKind::Summary))?;
+    scenario.skipped.iter().for_each(|skipped| output::note(format!("skipped {skipped}")));
     let supervisor = watchdog.directory.supervisor_address();
     let cluster = RunningCluster::connect(&supervisor, global.login.get()?).await?;
     let workload = scenario_faults::workload(&scenario);
@@ -302,7 +333,8 @@ async fn run_scenario(
     maintenance::check_allowed(&scenario, &cluster.status, command.yes)?;
     let trial = Trial::start(&cluster, options).await?;
     let clock = trial.history_handle();
-    let faults = ScenarioFaults::start(&scenario, &cluster, command.yes, clock).await?;
+    let mut faults = ScenarioFaults::start(&scenario, &cluster, command.yes, clock).await?;
+    faults.runner.watch_alerts();
     let command_line = format!("kvctl chaos run {}", scenario.name);
     let wording = Wording {
         command: &command_line,
@@ -321,6 +353,9 @@ async fn run_scenario(
     let judgement = terminal.check(record, CHECK_TIMEOUT, interrupt).await?;
     let result = observed.faults.evaluate(judgement, observed.end);
     terminal.write_reports(&result.judgement)?;
+    if let Some((path, text)) = command.markdown.as_ref().zip(report::markdown(&result.judgement)) {
+        output_files::write(path, FileKind::Summary, &text)?;
+    }
     drop(terminal);
     Ok(ScenarioRunResult { result, output_files })
 }

@@ -7,7 +7,7 @@ use crate::experiment::verdict::{Verdict, VerdictJson};
 use kvraft_cli::Global;
 use kvraft_cli::failure::Failure;
 use kvraft_cli::output::{self, Format};
-use kvraft_scenario::Finding;
+use kvraft_scenario::{Finding, Skipped};
 use kvraft_trial::scenario_faults::ScenarioResult;
 
 #[derive(Serialize)]
@@ -16,6 +16,7 @@ pub struct ScenarioRunJson<'a> {
     #[serde(flatten)]
     verdict: VerdictJson<'a>,
     steps: Vec<StepJson<'a>>,
+    skipped: &'a [Skipped],
     #[serde(skip_serializing_if = "Option::is_none")]
     never_began: Option<NeverBegan<'a>>,
     expectations: &'a [Finding],
@@ -25,6 +26,7 @@ pub struct ScenarioRunJson<'a> {
 #[derive(Serialize)]
 struct StepJson<'a> {
     line: usize,
+    name: Option<&'a str>,
     text: &'a str,
     began_seconds: Option<f64>,
     ended_seconds: Option<f64>,
@@ -64,6 +66,7 @@ pub fn to_json<'a>(result: &'a ScenarioResult, verdict: &'a Verdict<'_>) -> Scen
     let ScenarioResult { scenario, judgement, timeline, messages, .. } = result;
     let steps = scenario.steps.iter().zip(&timeline.steps).map(|(step, (began, ended))| StepJson {
         line: step.line,
+        name: step.name.as_deref(),
         text: &step.text,
         began_seconds: began.map(|at| at.as_secs_f64()),
         ended_seconds: ended.map(|at| at.as_secs_f64()),
@@ -73,6 +76,7 @@ pub fn to_json<'a>(result: &'a ScenarioResult, verdict: &'a Verdict<'_>) -> Scen
         scenario: &scenario.name,
         verdict: verdict.to_json(),
         steps: steps.collect(),
+        skipped: &scenario.skipped,
         never_began: never_began(result),
         expectations: &judgement.findings,
         told: told.collect(),

@@ -10,8 +10,9 @@ use kvraft_cli::Global;
 use kvraft_cli::failure::Failure;
 use kvraft_cli::output;
 use kvraft_config::ClusterConfig;
-use kvraft_scenario::Scenario;
 use kvraft_scenario::lint::check_leaderless;
+use kvraft_scenario::trigger::Condition;
+use kvraft_scenario::{Diagnostic, Scenario, Step};
 use kvraft_search::{Given, check_services, empty_scenario};
 use kvraft_supervisor::engine::EngineSettings;
 use kvraft_trial::engine_fit::check_engine;
@@ -83,6 +84,12 @@ fn load_one(
     load(file, |scenario| {
         let mut errors = check_engine(scenario, test.cluster.engine.engine());
         errors.extend(check_services(scenario, services));
+        let is_for_operator =
+            |step: &&Step| step.runs_command() || step.trigger.condition == Condition::Enter;
+        let of_operator = scenario.steps.iter().filter(is_for_operator).map(|step| step.at.clone());
+        let of_regions = scenario.regions.is_some().then(|| scenario.nodes_at.clone());
+        let refusal = |at| Diagnostic::new(at, "only `kvctl chaos run` supports this");
+        errors.extend(of_regions.into_iter().chain(of_operator).map(refusal));
         if !config.consensus.capabilities().stable_leader {
             errors.extend(check_leaderless(scenario));
         }

@@ -10,6 +10,7 @@ use crate::scenario_state::{PendingStep, RollingRestart, SimScenarioRunner};
 use crate::schedule::{OperatorRequest, Target};
 use crate::simulation::{ScheduledEvent, Simulation};
 use kvraft_chaos::Effects;
+use kvraft_config::Region;
 use kvraft_kv::{Command, Operation};
 use kvraft_protocol::Request;
 use kvraft_scenario::AdminAction;
@@ -41,6 +42,15 @@ impl<C: SimulatedCore> Simulation<C> {
                 runner.restarts.push(RollingRestart { waiting, awaited: None });
                 self.advance_restarts(runner);
             }
+            AdminAction::RestartCluster => {
+                let running = self
+                    .view()
+                    .all
+                    .into_iter()
+                    .filter(|id| self.nodes[index_of(*id)].held_down == 0);
+                let restart = AdminAction::Restart(running.collect());
+                self.begin_admin_step(runner, restart)?;
+            }
             AdminAction::Stop(nodes) => {
                 for index in nodes.into_iter().map(index_of) {
                     if runner.stopped.insert(index) {
@@ -60,13 +70,18 @@ impl<C: SimulatedCore> Simulation<C> {
                     }
                 }
             }
-            AdminAction::Transfer { .. }
-            | AdminAction::Add { .. }
-            | AdminAction::Promote(_)
-            | AdminAction::Remove(_) => {
-                runner.joins += u64::from(matches!(action, AdminAction::Add { .. }));
+            AdminAction::Add { region, .. } | AdminAction::Replace { region, .. } => {
+                runner.joins += 1;
                 let joining = NodeId(runner.scenario.nodes + runner.joins);
+                self.place(joining, region);
                 runner.pending_steps.push(PendingStep { action, joining, due: self.now });
+            }
+            AdminAction::Transfer { .. } | AdminAction::Promote(_) | AdminAction::Remove(_) => {
+                runner.pending_steps.push(PendingStep {
+                    action,
+                    joining: NodeId(0),
+                    due: self.now,
+                });
             }
             AdminAction::Snapshot | AdminAction::DiscardLogs => {
                 self.take_snapshots(self.view().all)?;
@@ -74,10 +89,24 @@ impl<C: SimulatedCore> Simulation<C> {
             // A node of kvraft defragments by taking a snapshot.
             AdminAction::Defragment(nodes) => self.take_snapshots(nodes)?,
             AdminAction::Compact { node, keep } => self.compact(index_of(node), keep)?,
-            // `unsupported_steps` reports these.
-            AdminAction::Burst(_) | AdminAction::ExtraVoter { .. } => {}
+            // A rehearsal leaves these out.
+            AdminAction::Configure(_)
+            | AdminAction::Backup(_)
+            | AdminAction::Run(_)
+            | AdminAction::Burst(_)
+            | AdminAction::ExtraVoter { .. } => {}
         }
         Ok(())
+    }
+
+    fn place(&mut self, joining: NodeId, region: Option<Region>) {
+        if self.regions.is_unused() {
+            return;
+        }
+        self.regions.nodes.extend(region.map(|region| (joining, region)));
+        let staying = self.nodes.iter().filter(|node| node.id <= joining && !node.removed);
+        self.regions.follow_members(&staying.map(|node| node.id).collect());
+        self.apply_policies();
     }
 
     fn take_snapshots(&mut self, nodes: impl IntoIterator<Item = NodeId>) -> PropertyResult {
@@ -116,7 +145,9 @@ impl<C: SimulatedCore> Simulation<C> {
                 awaited = self.follows_closely(runner, next).then_some(next);
                 self.kill_and_restart(runner, next);
             }
-            if !waiting.is_empty() {
+            if !waiting.is_empty()
+                || awaited.is_some_and(|index| !self.follows_closely(runner, index))
+            {
                 runner.restarts.push(RollingRestart { waiting, awaited });
             }
         }
@@ -161,10 +192,17 @@ impl<C: SimulatedCore> Simulation<C> {
                 let is_done = if to.is_some() { leader == to } else { leader != from };
                 unless(is_done, OperatorRequest::Transfer { to: to.map(Target::Node) })
             }
-            AdminAction::Add { .. } if !is_member(pending.joining) => {
+            AdminAction::Replace { node, .. } if is_member(node) => {
+                Next::Ask(OperatorRequest::Remove { target: Target::Node(node) })
+            }
+            AdminAction::Add { .. } | AdminAction::Replace { .. }
+                if !is_member(pending.joining) =>
+            {
                 Next::Ask(OperatorRequest::AddLearner)
             }
-            AdminAction::Add { learner: false } => promote(pending.joining),
+            AdminAction::Add { learner: false, .. } | AdminAction::Replace { .. } => {
+                promote(pending.joining)
+            }
             AdminAction::Promote(node) => promote(node),
             AdminAction::Remove(node) => {
                 unless(!is_member(node), OperatorRequest::Remove { target: Target::Node(node) })

@@ -2,9 +2,8 @@
 //! faults have the same effects as the random ones.
 //!
 //! # Caveats
-//! A simulated process has no memory that could be limited. A simulated disk can fail its syncs,
-//! but not its reads or single writes. [`unsupported_steps`] reports such steps by line. The clock
-//! of a restarted node is correct until its faults are applied again, which happens at once.
+//! The clock of a restarted node is correct until its faults are applied again, which happens at
+//! once.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -18,70 +17,12 @@ use crate::schedule::CrashLoss;
 use crate::simulation::{ScheduledEvent, Simulation};
 use kvraft_chaos::catalog::Symptom;
 use kvraft_chaos::link::Policy;
-use kvraft_chaos::{Effects, Fault, FaultId, FaultSpec, FaultTable, Injection};
-use kvraft_scenario::action::StepAction;
-use kvraft_scenario::{AdminAction, Diagnostic, Scenario, Step};
+use kvraft_chaos::{Effects, Fault, FaultId, FaultTable, Injection};
 use kvraft_storage::DiskFaultPolicy;
 use kvraft_types::{Instant, NodeId};
 
 /// Period of a CPU limit in milliseconds. A limited node is paused for the rest of each period.
 const PERIOD: u64 = 100;
-
-/// Returns an error for each step that the simulator does not support.
-pub fn unsupported_steps(scenario: &Scenario) -> Vec<Diagnostic> {
-    let refusal = |step: &Step| {
-        let error = Diagnostic::new(
-            step.at.clone(),
-            format!("not supported in the simulator: {}", unsupported_reason(step)?),
-        );
-        Some(error.help(match step.needs_program() {
-            true => "run it with your program: kvctl chaos test --scenario FILE -- COMMAND",
-            false => {
-                "run it on a real cluster with `kvctl chaos run FILE`, or add live_only = true"
-            }
-        }))
-    };
-    scenario.steps.iter().filter(|step| !step.is_live_only).filter_map(refusal).collect()
-}
-
-/// Returns why the simulator cannot perform a step, or `None` if it can.
-pub fn unsupported_reason(step: &Step) -> Option<&'static str> {
-    match &step.action {
-        _ if step.needs_program() => Some("it runs no program of yours"),
-        StepAction::Fault(FaultSpec::Node { fault, .. }) => unsupported_effect(&fault.effects()),
-        StepAction::ClientFault(_) => Some("it has no named clients"),
-        StepAction::Resolved(AdminAction::Burst(_) | AdminAction::ExtraVoter { .. }) => {
-            Some("the seed decides about its bursts and its further voters")
-        }
-        _ => None,
-    }
-}
-
-fn unsupported_effect(effects: &Effects) -> Option<&'static str> {
-    // This pattern names every effect, so that a new one cannot be forgotten here.
-    let Effects {
-        memory_bytes,
-        lies,
-        corruption,
-        disk,
-        stop: _,
-        pauses: _,
-        kill_interval_millis: _,
-        cpu_share: _,
-        clock: _,
-    } = effects;
-    if memory_bytes.is_some() {
-        Some("its nodes have no memory that could be limited")
-    } else if !lies.is_empty() {
-        Some("the seed decides which nodes lie")
-    } else if corruption.as_ref().is_some_and(|it| it.segment.is_some()) {
-        Some("the seed decides which segment is damaged")
-    } else if disk.as_ref().is_some_and(|it| it.read_errors > 0.0 || it.write_errors > 0.0) {
-        Some("its disks can fail syncs, but not reads or writes")
-    } else {
-        None
-    }
-}
 
 /// Predicate that selects faults of a node by their effects.
 type FaultFilter = fn(&Effects) -> bool;
@@ -91,11 +32,13 @@ impl<C: SimulatedCore> Simulation<C> {
         Fault::table(0, self.injected.iter().map(|(_, fault)| fault), self.nodes[of].id)
     }
 
-    /// Returns the `network` of a link, followed by each of the scenario's faults on it.
+    /// Returns the `network` of a link, followed by its distance and by each of the scenario's
+    /// faults on it.
     pub(crate) fn link_faults(&self, network: Policy, from: usize, to: usize) -> Vec<Policy> {
         let table = self.table(from);
         let injected = kvraft_chaos::link_faults(&table, self.nodes[to].id, millis(self.now));
-        [network].into_iter().chain(injected).collect()
+        let distance = self.regions.policy(self.nodes[from].id, self.nodes[to].id);
+        [network].into_iter().chain(distance).chain(injected).collect()
     }
 
     /// Returns the effects of the scenario's faults on a disk.

@@ -5,11 +5,12 @@
 //! begins when the cluster is ready. Its expectations are evaluated after the faults have ended and
 //! all histories have been checked.
 //!
-//! [`faults`] starts and ends faults, `admin` carries out operators' requests, and `verdict`
-//! evaluates the expectations.
+//! `faults` starts and ends faults, `admin` carries out operators' requests, and `verdict`
+//! evaluates the expectations. [`support`] leaves out what only a live cluster has.
 
 mod admin;
-pub mod faults;
+mod faults;
+pub mod support;
 mod verdict;
 
 use std::collections::BTreeSet;
@@ -40,6 +41,14 @@ fn millis(now: Instant) -> u64 {
 impl<C: SimulatedCore> Simulation<C> {
     /// Runs the scenario from beginning to end.
     pub fn run_scenario(&mut self) -> PropertyResult {
+        if let Some(scenario) =
+            self.schedule.scenario.as_ref().filter(|file| file.regions.is_some())
+        {
+            self.regions.regions.clone_from(&scenario.regions);
+            self.regions.round_trips.clone_from(&scenario.round_trips);
+            self.regions.follow_members(&(1..=scenario.nodes).map(NodeId).collect());
+            self.apply_policies();
+        }
         self.enqueue(self.now, ScheduledEvent::Scene);
         self.run_until("all nodes follow a leader, so that the scenario can begin", |world| {
             world.stage.as_ref().is_some_and(|runner| runner.began.is_some())
@@ -87,12 +96,6 @@ impl<C: SimulatedCore> Simulation<C> {
         self.retry_pending_steps(runner)?;
         self.advance_restarts(runner);
         let Some((index, step)) = runner.interpreter.due() else { return Ok(()) };
-        if step.is_live_only {
-            self.story.record(self.now, || format!("— left out: {}", step.text));
-            runner.interpreter.begun();
-            runner.interpreter.fault_ended(index, observation.now);
-            return Ok(());
-        }
         let refusal = match runner.interpreter.command(&step, &self.roles()) {
             Ok(command) => self.perform(runner, index, &step.text, command)?,
             Err(why) => Some(why),
@@ -135,6 +138,7 @@ impl<C: SimulatedCore> Simulation<C> {
             all: self.nodes.iter().filter(is_there).map(|node| node.id).collect(),
             voters: self.members.1.voters.clone(),
             leader: self.leading(),
+            regions: self.regions.nodes.clone(),
             ..ClusterView::default()
         }
     }
@@ -159,9 +163,10 @@ impl<C: SimulatedCore> Simulation<C> {
         command: Command,
     ) -> Result<Option<String>, PropertyViolation> {
         match command {
-            // `unsupported_steps` reports these.
-            Command::ClientFault(_) | Command::ServiceFault(_) => {}
-            Command::Nothing => {}
+            Command::Nothing if text.is_empty() => {}
+            Command::Nothing | Command::ClientFault(_) | Command::ServiceFault(_) => {
+                self.story.record(self.now, || format!("— left out: {text}"));
+            }
             Command::Heal { kept } => {
                 self.story.record(self.now, || "— all faults are healed".to_owned());
                 self.heal_injected(runner, &kept)?;

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use super::parts::{Event, ExperimentError, Frontend};
 use crate::known_bugs::{self, AcceptedBugs, BugMatches};
 use crate::properties::{PropertyResult, properties};
+use crate::scenario_summary::ScenarioSummary;
 use crate::statistics::Statistics;
 use crate::summary::Summary;
 use crate::verdict::{TrialRecording, TrialResult, TrialVerdict};
@@ -30,6 +31,7 @@ pub struct Judgement {
     pub summary: Summary,
     /// Results of a scenario's expectations. The verdict includes them.
     pub findings: Vec<Finding>,
+    pub(crate) scenario: Option<ScenarioSummary>,
     /// Time that the check took.
     pub took: Duration,
 }
@@ -74,6 +76,7 @@ impl Judgement {
         Judgement {
             summary: Summary::of(&record, &result, &properties, &known_bugs),
             findings: Vec::new(),
+            scenario: None,
             record,
             result,
             known_bugs,

@@ -4,10 +4,12 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use futures::future::{LocalBoxFuture, join_all};
+use futures::future::join_all;
 use futures::{FutureExt, TryFutureExt};
 use tokio::time::{Instant, sleep};
 
+use super::admin_tasks::Work;
+use super::commands::Commands;
 use super::extra_voter::ExtraVoters;
 use crate::credentials::ClientCredentials;
 use crate::experiment::cluster::RunningCluster;
@@ -21,14 +23,15 @@ use kvraft_types::NodeId;
 /// Delay before a request is repeated.
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 
-/// Request in progress. It describes its result, or the reason why it was not done.
-pub(super) type Work = LocalBoxFuture<'static, Result<String, String>>;
+/// File in the cluster's directory for a backup without a name.
+const BACKUP_FILE: &str = "scenario.snap";
 
 pub(super) struct Operator {
     pub supervisor: Address,
     credentials: ClientCredentials,
     stopped: BTreeSet<NodeId>,
     extra_voters: Rc<ExtraVoters>,
+    commands: Commands,
 }
 
 impl Operator {
@@ -37,6 +40,7 @@ impl Operator {
             supervisor: cluster.supervisor.clone(),
             credentials: cluster.credentials.clone(),
             stopped: BTreeSet::new(),
+            commands: Commands::default(),
             extra_voters: Rc::new(ExtraVoters::new(cluster.supervisor.clone())),
         }
     }
@@ -63,10 +67,35 @@ impl Operator {
                 supervisor.act(nodes, Action::Start)
             }
             AdminAction::Transfer { from, to } => supervisor.transfer(from, to),
-            AdminAction::Add { learner } => supervisor.repeat(async move |client, timeout| {
-                let node = client.member_add(None, learner, timeout).await?;
-                Ok(format!("node {node} is a member"))
-            }),
+            AdminAction::Add { learner, region } => {
+                supervisor.repeat(async move |client, timeout| {
+                    let node = client.member_add_in(region, None, learner, timeout).await?;
+                    Ok(format!("node {node} is a member"))
+                })
+            }
+            AdminAction::Replace { node, region } => {
+                supervisor.repeat(async move |client, timeout| {
+                    client.member_remove(node, false, timeout).await?;
+                    let new = client.member_add_in(region, None, false, timeout).await?;
+                    Ok(format!("node {new} has replaced node {node}"))
+                })
+            }
+            AdminAction::Configure(settings) => {
+                let settings = settings.iter().map(String::as_str);
+                self.kvctl(
+                    &Vec::from_iter(["config", "set", "--"].into_iter().chain(settings)),
+                    status,
+                )?
+            }
+            AdminAction::RestartCluster => self.kvctl(&["cluster", "restart", "--yes"], status)?,
+            AdminAction::Backup(Some(file)) => self.kvctl(&["snapshot", "save", &file], status)?,
+            AdminAction::Backup(None) => {
+                let file = status.directory.join(BACKUP_FILE);
+                self.kvctl(&["snapshot", "save", "--force", &file.to_string_lossy()], status)?
+            }
+            AdminAction::Run(command) => {
+                self.commands.shell(&command, status).map_err(|error| error.to_string())?
+            }
             AdminAction::Promote(node) => supervisor.repeat(async move |client, timeout| {
                 client.member_promote(node, timeout).await?;
                 Ok(format!("node {node} is a voter"))
@@ -95,8 +124,14 @@ impl Operator {
         })
     }
 
-    /// Asks the requests that cannot be cancelled to end soon.
-    pub fn stop(&self) {
+    fn kvctl(&mut self, arguments: &[&str], status: &ClusterStatus) -> Result<Work, String> {
+        let login = self.credentials.login.as_ref();
+        self.commands.kvctl(arguments, status, login).map_err(|error| error.to_string())
+    }
+
+    /// Ends the commands, and asks the requests that cannot be cancelled to end soon.
+    pub fn stop(&mut self) {
+        self.commands.stop();
         self.extra_voters.stop();
     }
 

@@ -3,21 +3,29 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
+use futures::future::LocalBoxFuture;
 use tokio::task::JoinSet;
 
-use super::admin_action::Work;
 use crate::history_handle::HistoryHandle;
 use crate::injected_fault::{InjectedFault, TimedRequest};
 use kvraft_scenario::{AdminAction, Step};
 
+/// Request in progress. It describes its result, or the reason why it was not done.
+pub(super) type Work = LocalBoxFuture<'static, Result<String, String>>;
+
 pub(super) struct AdminTasks {
     clock: HistoryHandle,
-    /// Each task returns a message for the user.
-    of_steps: JoinSet<String>,
+    of_steps: JoinSet<Option<StepResult>>,
     /// Tasks of steps that must not be cancelled: a request in flight could add a node unnoticed.
-    adding_voters: JoinSet<String>,
-    without_steps: JoinSet<String>,
+    adding_voters: JoinSet<Option<StepResult>>,
+    without_steps: JoinSet<Option<StepResult>>,
     records: Rc<RefCell<Vec<Record>>>,
+}
+
+pub(super) struct StepResult {
+    pub step: usize,
+    pub text: String,
+    pub result: Result<String, String>,
 }
 
 struct Record {
@@ -37,29 +45,30 @@ impl AdminTasks {
         }
     }
 
-    pub fn spawn(&mut self, action: AdminAction, step: Option<&Step>, work: Work) {
+    pub fn spawn(&mut self, action: AdminAction, step: Option<(usize, &Step)>, work: Work) {
         let tasks = match (&action, step) {
             (_, None) => &mut self.without_steps,
             (AdminAction::ExtraVoter { .. }, _) => &mut self.adding_voters,
             _ => &mut self.of_steps,
         };
-        let text = step.map(|step| step.text.clone()).unwrap_or_default();
+        let reported = step.map(|(index, step)| (index, step.text.clone()));
         let clock = self.clock.clone();
         let records = Rc::clone(&self.records);
         let index = records.borrow().len();
         records.borrow_mut().push(Record {
             request: TimedRequest { action, period: clock.now()..u64::MAX },
-            name: step.and_then(|step| step.name.clone()),
+            // A seed names the requests that count as faults.
+            name: step
+                .filter(|(_, step)| step.text.is_empty())
+                .and_then(|(_, step)| step.name.clone()),
             result: None,
         });
         tasks.spawn_local(async move {
             let result = work.await;
             let record = &mut records.borrow_mut()[index];
             record.request.period.end = clock.now();
-            match record.result.insert(result) {
-                Ok(done) => format!("{text}: {done}"),
-                Err(why) => format!("{text}: not done: {why}"),
-            }
+            record.result = Some(result.clone());
+            reported.map(|(step, text)| StepResult { step, text, result })
         });
     }
 
@@ -68,10 +77,10 @@ impl AdminTasks {
         self.of_steps.len() + self.adding_voters.len()
     }
 
-    /// Returns the message of a step whose request has ended.
-    pub fn next_result(&mut self) -> Option<String> {
+    /// Returns the result of a step whose request has ended.
+    pub fn next_result(&mut self) -> Option<StepResult> {
         while self.without_steps.try_join_next().is_some() {}
-        self.of_steps.try_join_next().or_else(|| self.adding_voters.try_join_next())?.ok()
+        self.of_steps.try_join_next().or_else(|| self.adding_voters.try_join_next())?.ok()?
     }
 
     /// Ends all requests. If it is cancelled, the next call does not wait any more.

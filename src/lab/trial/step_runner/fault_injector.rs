@@ -150,7 +150,7 @@ impl FaultInjector {
     fn record_of(&self, step: &Step, what: String) -> InjectedFault {
         let now = self.clock.now();
         InjectedFault {
-            kind: step.name.as_deref().unwrap_or(step.command()).to_owned(),
+            kind: if step.text.is_empty() { step.title() } else { step.command() }.to_owned(),
             kinds: step.action.fault_kinds(),
             what,
             id: None,

@@ -11,9 +11,13 @@
 
 mod admin_action;
 mod admin_tasks;
+mod alerts;
+mod commands;
+mod enter;
 mod extra_voter;
 mod fault_injector;
 mod moments;
+mod named_calls;
 mod program;
 
 use std::rc::Rc;
@@ -22,7 +26,9 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use self::admin_action::Operator;
-use self::admin_tasks::AdminTasks;
+use self::admin_tasks::{AdminTasks, StepResult};
+use self::alerts::AlertWatcher;
+use self::enter::EnterReader;
 use self::fault_injector::FaultInjector;
 pub(crate) use self::fault_injector::heal_where;
 use self::moments::MomentWatcher;
@@ -32,9 +38,10 @@ use super::experiment::{FaultLog, TimedMessage};
 use super::history_handle::HistoryHandle;
 use super::injected_fault::InjectedFault;
 use super::program_link::ProgramLink;
-use super::scenario_observation::{answered, check_fired, is_ready, leader_of, roles};
+use super::scenario_observation::{answered, calls, check_fired, is_ready, leader_of, roles};
 use kvraft_chaos::Fault;
 use kvraft_checker::history::History;
+use kvraft_control::named_clients::ClientsStatus;
 use kvraft_control::{ClusterStatus, ControlError, SupervisorClient, named_clients};
 use kvraft_scenario::{AdminAction, Command, Interpreter, Observation, Step, Timeline};
 use kvraft_types::Term;
@@ -68,7 +75,7 @@ pub struct StepRunner {
     began_nanos: u64,
     /// Results of the latest look, and its time. `None` makes the next poll look again.
     status: ClusterStatus,
-    named_writes: u64,
+    named: ClientsStatus,
     last_look: Option<Duration>,
     /// Number of elections so far. `term` is the newest term with a leader.
     elections: u64,
@@ -81,6 +88,9 @@ pub struct StepRunner {
     operator: Operator,
     requests: AdminTasks,
     moments: MomentWatcher,
+    alerts: AlertWatcher,
+    /// Step that has asked for Enter, with the reader of the key.
+    enter: Option<(usize, EnterReader)>,
     program: Option<Rc<ProgramLink>>,
     /// Calls for which the next step waits that were made before the previous step began.
     earlier_calls: u64,
@@ -97,8 +107,8 @@ impl StepRunner {
     ) -> Result<StepRunner, ControlError> {
         let client = SupervisorClient::connect(&cluster.supervisor).await?;
         let status = client.status().await?;
-        let named_writes = named_clients::status(&client).await?.writes();
-        let writes = clock.progress().writes + named_writes;
+        let named = named_clients::status(&client).await?;
+        let writes = clock.progress().writes + named.writes();
         let first = Observation { leader: status.leader, writes, ..Observation::default() };
         let mut interpreter = Interpreter::new(steps, options.owner.clone(), first, MAX_STATUS_AGE);
         interpreter.unsettle();
@@ -108,7 +118,7 @@ impl StepRunner {
             clock: clock.clone(),
             began: Instant::now(),
             began_nanos: clock.now(),
-            named_writes,
+            named,
             last_look: None,
             elections: 0,
             term: status.term,
@@ -118,6 +128,8 @@ impl StepRunner {
             operator: Operator::new(cluster),
             requests: AdminTasks::new(clock),
             moments: MomentWatcher::new(&status, clock),
+            alerts: AlertWatcher::default(),
+            enter: None,
             program: None,
             earlier_calls: 0,
             messages: Vec::new(),
@@ -129,6 +141,16 @@ impl StepRunner {
     /// Returns the time since the start.
     pub fn elapsed(&self) -> Duration {
         self.began.elapsed()
+    }
+
+    /// Returns the start as a time of the trial.
+    pub(crate) fn offset(&self) -> Duration {
+        Duration::from_nanos(self.began_nanos)
+    }
+
+    /// Records the cluster's alerts from now on.
+    pub fn watch_alerts(&mut self) {
+        self.alerts.start(self.operator.supervisor.clone(), self.began);
     }
 
     /// Returns the status of the latest look.
@@ -158,9 +180,15 @@ impl StepRunner {
     /// Observes the cluster and begins the steps that are due. Fails if the supervisor does not
     /// answer. The next call then tries again.
     pub async fn poll(&mut self) -> Result<(), ControlError> {
-        while let Some(message) = self.requests.next_result() {
-            self.say(message);
+        while let Some(StepResult { step, text, result }) = self.requests.next_result() {
+            self.say(match &result {
+                Ok(done) => format!("{text}: {done}"),
+                Err(why) => format!("{text}: not done: {why}"),
+            });
+            let now = self.elapsed();
+            self.interpreter.timeline.finished(step, now, result);
         }
+        self.messages.extend(self.alerts.take_messages());
         let client = match self.client.take() {
             Some(client) => client,
             None => SupervisorClient::connect(&self.operator.supervisor).await?,
@@ -177,12 +205,25 @@ impl StepRunner {
     async fn look(&mut self, client: &SupervisorClient) -> Result<(), ControlError> {
         self.status = client.status().await?;
         let named = named_clients::status(client).await?;
-        self.named_writes = named.writes();
         self.last_look = Some(self.elapsed());
         // A fault with a count ends before its time.
         for ended in named.client_faults.iter().filter(|fault| fault.ended_millis.is_some()) {
             self.faults.end_early(ended.id);
         }
+        let now = self.elapsed();
+        for (name, traffic) in &named.clients {
+            let before = self.named.clients.remove(name).unwrap_or_default();
+            let samples = named_calls::samples(&before, traffic, now);
+            if !samples.is_empty() && self.options.lasts.is_some() {
+                self.interpreter
+                    .timeline
+                    .named_calls
+                    .entry(name.clone())
+                    .or_default()
+                    .extend(samples);
+            }
+        }
+        self.named = named;
         let term = self.status.term;
         if let Some(leader) = self.status.leader
             && term > self.term
@@ -190,7 +231,6 @@ impl StepRunner {
         {
             self.term = term;
             self.elections += 1;
-            let now = self.elapsed();
             self.interpreter.timeline.elections.push((now, leader));
             self.say(format!("node {leader} leads in term {term}"));
         }
@@ -207,7 +247,7 @@ impl StepRunner {
             leader: self.status.leader,
             voters: settled.map(|leader| leader.voters.len() as u64),
             elections: self.elections,
-            writes: self.clock.progress().writes + self.named_writes.max(revisions),
+            writes: self.clock.progress().writes + self.named.writes().max(revisions),
             requests: self.requests.of_steps(),
         });
     }
@@ -234,7 +274,7 @@ impl StepRunner {
         if let Some(seen) = self.moments.poll(self.interpreter.next_step()) {
             self.interpreter.fulfil(seen.winner);
         }
-        if self.has_awaited_calls() == Some(true) {
+        if self.has_awaited_calls() == Some(true) || self.is_enter_pressed() {
             self.interpreter.fulfil(None);
         }
         let Some((index, step)) = self.interpreter.due() else { return Ok(false) };
@@ -309,11 +349,12 @@ impl StepRunner {
                 vec!["all faults are healed".to_owned()]
             }
             Command::Admin(action) => {
-                self.begin_request(action, Some(step), lasts)?;
+                self.begin_request(action, Some((index, step)), lasts)?;
                 vec![step.text.clone()]
             }
         };
-        messages.into_iter().for_each(|message| self.say(message));
+        let heading = step.name.iter().map(|name| format!("— {name}"));
+        heading.chain(messages).for_each(|message| self.say(message));
         Ok(())
     }
 
@@ -321,7 +362,7 @@ impl StepRunner {
     pub(crate) fn begin_request(
         &mut self,
         action: AdminAction,
-        step: Option<&Step>,
+        step: Option<(usize, &Step)>,
         timeout: Duration,
     ) -> Result<(), ControlError> {
         let work = self.operator.prepare(action.clone(), &self.status, timeout);
@@ -334,6 +375,7 @@ impl StepRunner {
     pub async fn end(&mut self) -> Result<(), ControlError> {
         let lasted = self.elapsed().min(self.options.lasts.unwrap_or(Duration::MAX));
         self.interpreter.timeline.lasted = lasted;
+        self.interpreter.timeline.alerts = self.alerts.stop();
         self.moments.poll(None);
         self.operator.stop();
         self.requests.stop().await;
@@ -387,6 +429,11 @@ impl StepRunner {
 
     /// Returns the timeline with the responses of the clients.
     pub fn into_timeline(self, history: &History) -> Timeline {
-        Timeline { answered: answered(history, self.began_nanos), ..self.interpreter.timeline }
+        let calls = calls(history, self.began_nanos);
+        Timeline {
+            answered: answered(history, self.began_nanos),
+            calls,
+            ..self.interpreter.timeline
+        }
     }
 }

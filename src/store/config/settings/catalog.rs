@@ -64,6 +64,12 @@ pub static SETTINGS: &[Setting] = &[
     ),
     Setting::new("lowered_limits", "Lower limits of each node, with which tests reach them.")
         .optional("\"calls=256\""),
+    Setting::new("regions", "Regions with their initial numbers of nodes, from `--regions`.")
+        .optional("\"eu=2,us=2,ap=1\"")
+        .changed_by(Change::Never),
+    Setting::new("round_trips", "Round trips between regions that differ from the typical ones.")
+        .optional("\"ap-us=120ms,eu-us=70ms\"")
+        .changed_by(Change::AtOnce),
     Setting::new("timings.slow", "Slow motion: multiplies the other timings, by 1 to 50."),
     Setting::new(
         "timings.election_timeout_min_millis",

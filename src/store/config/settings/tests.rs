@@ -48,7 +48,8 @@ fn every_example_is_valid_and_no_other_setting_lacks_a_value() {
         assert_eq!(value.is_null(), setting.example.is_some(), "{}", setting.key);
         let Some(example) = setting.example else { continue };
         let edit: Edit = format!("{}={example}", setting.key).parse().unwrap();
-        let changed = edit.apply(&config()).unwrap();
+        let regions = Some("eu=1,us=1,ap=1".parse().unwrap());
+        let changed = edit.apply(&ClusterConfig { regions, ..config() }).unwrap();
         assert_eq!(changed.validate(), Ok(()));
         assert_eq!(as_toml(&setting.value_in(&all_values(&changed))), example);
     }

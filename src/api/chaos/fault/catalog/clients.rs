@@ -141,7 +141,9 @@ pub fn partition(values: &mut Values<'_>) -> Result<ParsedFault, Diagnostic> {
     let text = all.text.strip_suffix("the rest").unwrap_or(all.text);
     let words = || text.split([',', '|', '/', ' ']).filter(|word| !word.is_empty());
     let follower_is_client = values.selectors.follower_is_client;
+    let regions = values.selectors.regions.clone();
     let client_name = |word: &str| match word.parse() {
+        _ if word.parse().is_ok_and(|region| regions.contains(&region)) => None,
         Ok(NodeSelector::Follower) if !follower_is_client => None,
         _ => check_client_name(word).ok(),
     };

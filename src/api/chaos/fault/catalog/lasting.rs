@@ -26,6 +26,8 @@ pub enum LastingChange {
     EndedLeases,
     #[error("this changes the members")]
     Members,
+    #[error("this changes the settings")]
+    Settings,
 }
 
 impl Effects {

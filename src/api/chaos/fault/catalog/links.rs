@@ -15,8 +15,8 @@ use kvraft_types::{NodeId, Random};
 
 const LINKS: Argument = Argument(
     "[--links LINKS]",
-    "Affected links: `2-3` for both directions, `1:2` for 1 to 2 only; separated by commas \
-     [default: all]",
+    "Affected links: `2-3` for both directions, `1:2` for 1 to 2 only; a list such as \
+     `1-2,3-4`, or two groups such as `1,2-3,4` and `eu-us` [default: all]",
 );
 
 const NETEM: Argument = Argument(

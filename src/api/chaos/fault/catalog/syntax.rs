@@ -56,7 +56,8 @@ pub struct Argument(pub &'static str, pub &'static str);
 /// The nodes that a fault affects.
 pub(super) const NODES: Argument = Argument(
     "NODES",
-    "Affected nodes: IDs separated by commas, or leader, followers, majority, minority, all",
+    "Affected nodes: IDs or regions, separated by commas, or leader, followers, majority, \
+     minority, all",
 );
 
 impl Argument {
