@@ -73,7 +73,8 @@ impl Link {
             let mut is_cut = region_link.is_cut
                 || self.client.shared.config.borrow().paused.contains(&self.node)
                 || self.control.silenced_by.get().is_some();
-            let (mut due, mut rate) = (arrived + region_link.delay, u64::MAX);
+            let mut due = arrived + region_link.delay;
+            let mut rate = u64::MAX;
             for active in self.client.faults.on_link(self.node, direction) {
                 match active.kind() {
                     ClientFaultKind::Cut => is_cut = true,

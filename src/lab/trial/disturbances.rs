@@ -177,7 +177,8 @@ impl Disturbances {
                 });
             }
         }
-        for action in self.actions.iter().filter(|it| !self.is_explained(it, own, requests)) {
+        for action in self.actions.iter().filter(|action| !self.is_explained(action, own, requests))
+        {
             let command = action.kind.command();
             let what = format!("{command} {}", action.node);
             records.push(record(command.to_owned(), what, &action.period));

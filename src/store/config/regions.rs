@@ -129,7 +129,8 @@ pub struct RoundTrips(BTreeMap<(Region, Region), Duration>);
 
 impl RoundTrips {
     pub fn between(&self, one: Region, other: Region) -> Duration {
-        let (first, second) = (one.min(other), one.max(other));
+        let first = one.min(other);
+        let second = one.max(other);
         let continents = (first.continent(), second.continent());
         let known = CONTINENT_ROUND_TRIPS.iter().find(|(from, to, _)| (*from, *to) == continents);
         let typical = match known {

@@ -83,9 +83,9 @@ fn unsupported_effect(effects: &Effects) -> Option<&'static str> {
         Some("its nodes have no memory that could be limited")
     } else if !lies.is_empty() {
         Some("the seed decides which nodes lie")
-    } else if corruption.as_ref().is_some_and(|it| it.segment.is_some()) {
+    } else if corruption.as_ref().is_some_and(|damage| damage.segment.is_some()) {
         Some("the seed decides which segment is damaged")
-    } else if disk.as_ref().is_some_and(|it| it.read_errors > 0.0 || it.write_errors > 0.0) {
+    } else if disk.as_ref().is_some_and(|disk| disk.read_errors > 0.0 || disk.write_errors > 0.0) {
         Some("its disks can fail syncs, but not reads or writes")
     } else {
         None

@@ -101,7 +101,7 @@ struct ExtraVoter {
 impl ExtraVoter {
     /// Fails while somebody else changes the members, whose node must not be taken for this one.
     fn after(status: &ClusterStatus) -> Result<ExtraVoter, ControlError> {
-        match status.nodes.iter().find(|it| it.intent != MembershipIntent::Member) {
+        match status.nodes.iter().find(|node| node.intent != MembershipIntent::Member) {
             Some(other) => {
                 let why = format!("node {} is still {}", other.node, other.intent);
                 Err(ControlError::Refused(why.into()))
@@ -137,5 +137,6 @@ impl ExtraVoter {
 }
 
 fn used_ids(status: &ClusterStatus) -> impl Iterator<Item = NodeId> {
-    status.nodes.iter().map(|it| it.node).chain(status.retired.iter().map(|it| it.node))
+    let members = status.nodes.iter().map(|member| member.node);
+    members.chain(status.retired.iter().map(|retired| retired.node))
 }
