@@ -15,7 +15,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use kvraft_chaos::client::ClientFault;
 use kvraft_config::clients::Clients;
-use kvraft_config::{ClusterDirectory, TlsSettings};
+use kvraft_config::{ClusterDirectory, RequestSettings, TlsSettings};
 use kvraft_rpc::Stream;
 use kvraft_types::NodeId;
 
@@ -58,6 +58,8 @@ pub struct RelayConfig {
     pub token: Option<String>,
     pub tls: TlsSettings,
     pub access: Clients,
+    /// The relay reads no request that exceeds these.
+    pub limits: RequestSettings,
     pub recording: Recording,
 }
 

@@ -29,7 +29,8 @@ pub async fn answer(
     let (mut head, body) = request.into_parts();
     tokens::examine(&connection, &mut head);
     let upstream = &connection.upstream;
-    let codec = Codec::of(upstream.format(), &head);
+    let limits = connection.client.shared.config.borrow().limits;
+    let codec = Codec::of(upstream.format(), &head, limits);
     let is_call = codec.is_some() || upstream.format() == Format::Grpc;
     connection.client.traffic.borrow_mut().calls += u64::from(is_call);
     let Some(codec) = codec else { return upstream.send(head, body).await };

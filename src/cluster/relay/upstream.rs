@@ -186,7 +186,8 @@ impl Upstream {
         let (mut head, ()) =
             head.header(TE, "trailers").body(()).map_err(unavailable)?.into_parts();
         head.headers.extend(token.map(|token| (AUTHORIZATION, token)));
-        let codec = Codec::of(Format::Grpc, &head).ok_or_else(|| Status::unimplemented(path))?;
+        let codec = Codec::of(Format::Grpc, &head, Default::default())
+            .ok_or_else(|| Status::unimplemented(path))?;
         let body = Body::new(Full::new(framed(&request.encode_to_vec())?));
         let reply = async { Reply::collect(self.send(head, body).await?).await };
         let reply = timeout(REQUEST_TIMEOUT, reply).await.map_err(|_| timed_out())?;

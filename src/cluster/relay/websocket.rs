@@ -22,7 +22,7 @@ use crate::socket_lines::{open, receive, send};
 use crate::tokens::{self, Presented};
 use crate::upstream::{Upstream, token};
 use crate::wire::Format;
-use kvraft_grpc::proxy::MAX_VALUE_BYTES;
+use kvraft_grpc::proxy::max_value_bytes;
 
 /// Forwards a handshake, and serves the socket if the node accepts it.
 pub async fn upgrade(
@@ -49,7 +49,8 @@ async fn serve(
     client_side: OnUpgrade,
     node_side: OnUpgrade,
 ) -> Option<()> {
-    let client = open(client_side, Role::Server, Some(MAX_VALUE_BYTES)).await?;
+    let limits = outer.client.shared.config.borrow().limits;
+    let client = open(client_side, Role::Server, Some(max_value_bytes(&limits.into()))).await?;
     let node = open(node_side, Role::Client, None).await?;
     let upstream = Upstream::of_web_socket(outer.upstream.target.clone(), node);
     let connection =

@@ -17,11 +17,11 @@ use tonic::{Code, Status};
 
 use crate::body::frames_of;
 use kvraft_chaos::client::Method;
+use kvraft_config::RequestSettings;
 use kvraft_grpc::proxy::{
-    ApiMethod, BoundaryScanner, MAX_MESSAGE_BYTES, MAX_VALUE_BYTES, PREFIX_BYTES,
-    check_transaction_size, decompress, descriptors, framed, from_json, method_at, to_json,
+    ApiMethod, BoundaryScanner, PREFIX_BYTES, check_transaction_size, decompress, descriptors,
+    framed, from_json, max_message_bytes, max_value_bytes, method_at, to_json,
 };
-use kvraft_limits::Limits;
 
 /// Beginning of each line of a stream in JSON, unless the line reports an error.
 const RESULT: &str = "{\"result\":";
@@ -37,17 +37,18 @@ pub enum Format {
 pub struct Codec {
     pub format: Format,
     pub method: &'static ApiMethod,
+    limits: RequestSettings,
 }
 
 impl Codec {
     /// Returns `None` unless the request calls a method of etcd's API.
-    pub fn of(format: Format, head: &Head) -> Option<Codec> {
+    pub fn of(format: Format, head: &Head, limits: RequestSettings) -> Option<Codec> {
         let method = match format {
             Format::Grpc => descriptors().method(head.uri.path())?,
             Format::Json => method_at(head.uri.path())?,
         };
         let is_call = head.method == Verb::POST && !method.path.starts_with("/grpc.");
-        is_call.then_some(Codec { format, method })
+        is_call.then_some(Codec { format, method, limits })
     }
 
     /// Returns the method at the end of the call's path.
@@ -56,14 +57,19 @@ impl Codec {
     }
 
     pub fn requests(self, body: Body) -> Reader {
-        let is_long = body.size_hint().lower() > MAX_VALUE_BYTES as u64;
+        let value_limit = max_value_bytes(&self.limits.into());
+        let is_long = body.size_hint().lower() > value_limit as u64;
         match self.format {
-            Format::Grpc => Reader::new(body, Boundary::Prefix, PREFIX_BYTES + MAX_MESSAGE_BYTES),
+            Format::Grpc => Reader::new(body, Boundary::Prefix, PREFIX_BYTES + self.max_bytes()),
             Format::Json if !self.method.client_streaming && is_long => {
-                Reader::new(body, Boundary::None, MAX_VALUE_BYTES)
+                Reader::new(body, Boundary::None, value_limit)
             }
-            Format::Json => Reader::new(body, Boundary::Value(Default::default()), MAX_VALUE_BYTES),
+            Format::Json => Reader::new(body, Boundary::Value(Default::default()), value_limit),
         }
+    }
+
+    fn max_bytes(self) -> usize {
+        max_message_bytes(&self.limits.into())
     }
 
     pub fn responses(self, body: Body) -> Reader {
@@ -73,22 +79,22 @@ impl Codec {
         }
     }
 
-    /// Returns a request as protobuf, or `None` if a node with the default limits refuses it.
+    /// Returns a request as protobuf, or `None` if it exceeds the cluster's limits.
     pub fn decode_request(self, wire: &Bytes) -> Option<Bytes> {
         let message = match self.format {
-            Format::Grpc => unframed(wire)?,
+            Format::Grpc => unframed(wire, self.max_bytes())?,
             Format::Json => from_json(self.method.input, wire)?,
         };
-        let is_too_large = message.len() > MAX_MESSAGE_BYTES
+        let is_too_large = message.len() > self.max_bytes()
             || (self.called_method() == Method::Txn
-                && check_transaction_size(&message, Limits::DEFAULT.max_txn_ops).is_err());
+                && check_transaction_size(&message, self.limits.max_txn_ops).is_err());
         (!is_too_large).then_some(message)
     }
 
     /// Returns a response as protobuf, or the error that the gateway has sent in its place.
     pub fn decode_response(self, wire: &Bytes) -> Result<Bytes, Status> {
         let message = match self.format {
-            Format::Grpc => unframed(wire),
+            Format::Grpc => unframed(wire, self.max_bytes()),
             Format::Json if let Some(status) = error_in_json(wire) => return Err(status),
             Format::Json if self.method.server_streaming => {
                 let result = wire.strip_prefix(RESULT.as_bytes());
@@ -110,11 +116,11 @@ impl Codec {
     }
 }
 
-fn unframed(wire: &Bytes) -> Option<Bytes> {
+fn unframed(wire: &Bytes, max_bytes: usize) -> Option<Bytes> {
     let message = wire.slice_ref(wire.get(PREFIX_BYTES..)?);
     match wire[0] {
         0 => Some(message),
-        1 => decompress(&message, MAX_MESSAGE_BYTES).ok(),
+        1 => decompress(&message, max_bytes).ok(),
         _ => None,
     }
 }

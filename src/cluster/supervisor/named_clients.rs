@@ -23,6 +23,7 @@ use crate::state::PortAllocator;
 use crate::tls::ClusterTls;
 use kvraft_chaos::FaultId;
 use kvraft_chaos::client::{ClientFault, check_client_name};
+use kvraft_config::etcd::EtcdSettings;
 use kvraft_config::steady_clock::steady_millis;
 use kvraft_config::{Region, Regions};
 use kvraft_control::named_clients::ClientsStatus;
@@ -182,6 +183,7 @@ impl NamedClients {
                 }
             }
         }
+        let etcd = EtcdSettings::read(self.cluster.directory.path());
         Ok(RelayConfig {
             nodes,
             paused: self.nodes.in_state(State::Paused),
@@ -191,6 +193,7 @@ impl NamedClients {
             token: self.token.borrow().clone(),
             tls: self.tls.settings.get(),
             access: self.cluster.config().clients.clone(),
+            limits: etcd.map_or(self.cluster.config().requests, |etcd| etcd.request_limits()),
             recording: state.clients.recording,
         })
     }

@@ -12,11 +12,11 @@ use crate::server::GrpcLimits;
 
 pub use crate::frames::FrameFilter;
 pub use crate::gateway::{
-    ApiMethod, BoundaryScanner, MAX_VALUE_BYTES, descriptors, framed, http_status,
-    is_upgrade_request, method_at, stream_json,
+    ApiMethod, BoundaryScanner, descriptors, framed, http_status, is_upgrade_request,
+    max_value_bytes, method_at, stream_json,
 };
 pub use crate::preface::speaks_http2;
-pub use crate::request_body::{MAX_MESSAGE_BYTES, PREFIX_BYTES, STREAM_WINDOW, decompress};
+pub use crate::request_body::{PREFIX_BYTES, STREAM_WINDOW, decompress, max_message_bytes};
 pub use crate::server::{CONNECTION_WINDOW, LocalExecutor};
 pub use crate::status::{no_leader, timed_out, too_many_requests};
 pub use crate::txn_size::check as check_transaction_size;

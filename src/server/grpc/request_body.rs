@@ -24,9 +24,6 @@ use super::{status, txn_size};
 use kvraft_limits::Limits;
 use kvraft_schema::pb::etcdserverpb::TxnRequest;
 
-/// Maximum size of a request message with the default limits.
-pub const MAX_MESSAGE_BYTES: usize = max_message_bytes(&Limits::DEFAULT);
-
 /// Returns the maximum size of a request message: as in etcd, that of a request plus 512 KiB.
 pub const fn max_message_bytes(limits: &Limits) -> usize {
     limits.max_request_bytes + (512 << 10)
@@ -314,7 +311,7 @@ mod tests {
             received_with(&headers, vec![framed(&put().encode_to_vec()).unwrap()]).unwrap(),
             put()
         );
-        let bomb = compressed(&vec![0; MAX_MESSAGE_BYTES + 1]);
+        let bomb = compressed(&vec![0; max_message_bytes(&Limits::DEFAULT) + 1]);
         let refused = received_with(&headers, vec![bomb]).unwrap_err();
         assert_eq!(refused.code(), Code::ResourceExhausted, "{refused}");
         let torn = [&[1, 0, 0, 0, 9][..], &message[5..14]].concat();
@@ -337,7 +334,8 @@ mod tests {
     #[test]
     fn malformed_messages_are_refused() {
         let whole = framed(&put().encode_to_vec()).unwrap();
-        let large = [&[0][..], &(MAX_MESSAGE_BYTES as u32 + 1).to_be_bytes()].concat();
+        let large =
+            [&[0][..], &(max_message_bytes(&Limits::DEFAULT) as u32 + 1).to_be_bytes()].concat();
         let twice = [&whole[..], &whole[..]].concat();
         let compressed = [&[1][..], &whole[1..]].concat();
         for (bytes, code, text) in [

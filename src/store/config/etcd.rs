@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 pub use crate::layout::{CLIENT_SOCKET, PEER_SOCKET};
 use crate::quota::DEFAULT_BYTES;
-use crate::{ClusterConfig, ConfigError, Transport, read_toml};
+use crate::{ClusterConfig, ConfigError, RequestSettings, Transport, read_toml};
 use kvraft_advice::quote;
 use kvraft_types::NodeId;
 pub use version::{Version, minor_version};
@@ -178,6 +178,16 @@ impl EtcdSettings {
         match self.value("quota-backend-bytes") {
             Some(value) if value.starts_with('-') => None,
             _ => self.number("quota-backend-bytes").filter(|it| *it > 0).or(Some(DEFAULT_BYTES)),
+        }
+    }
+
+    /// Returns the limits on requests, whose defaults are kvraft's too.
+    pub fn request_limits(&self) -> RequestSettings {
+        let default = RequestSettings::default();
+        let limit = |flag, default| self.number(flag).map_or(default, |limit| limit as usize);
+        RequestSettings {
+            max_txn_ops: limit("max-txn-ops", default.max_txn_ops),
+            max_request_bytes: limit("max-request-bytes", default.max_request_bytes),
         }
     }
 

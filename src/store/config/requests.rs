@@ -24,6 +24,12 @@ impl Default for RequestSettings {
     }
 }
 
+impl From<RequestSettings> for Limits {
+    fn from(RequestSettings { max_txn_ops, max_request_bytes }: RequestSettings) -> Limits {
+        Limits { max_txn_ops, max_request_bytes, ..Limits::DEFAULT }
+    }
+}
+
 impl RequestSettings {
     pub(super) fn validate(self, consensus: Algorithm) -> Result<(), String> {
         let RequestSettings { max_txn_ops, max_request_bytes } = self;

@@ -14,9 +14,6 @@ use crate::admission::CallPermit;
 use crate::request_body::max_message_bytes;
 use kvraft_limits::Limits;
 
-/// Maximum size of a value with the default limits.
-pub const MAX_VALUE_BYTES: usize = max_value_bytes(&Limits::DEFAULT);
-
 /// Returns the maximum size of a value. The largest message takes two thirds of it in base64.
 pub const fn max_value_bytes(limits: &Limits) -> usize {
     2 * max_message_bytes(limits)

@@ -54,7 +54,7 @@ pub use errors::{http_status, stream_json};
 pub use http_endpoints::MetricsPage;
 pub use json_decoder::read as read_json;
 pub use json_encoder::JsonEncoder;
-pub use json_stream::{BoundaryScanner, MAX_VALUE_BYTES};
+pub use json_stream::{BoundaryScanner, max_value_bytes};
 pub use paths::method as method_at;
 pub use websocket::{UpgradeTask, is_upgrade_request};
 
