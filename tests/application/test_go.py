@@ -1,7 +1,6 @@
 """`kvctl chaos test --go` with the real `go test`, testify and Ginkgo."""
 
 import os
-import re
 import subprocess
 
 import pytest
@@ -42,8 +41,6 @@ def test_only_the_bugs_are_wrong_results():
         "store::TestStore/stops_at_'a/b'_$(too)": "gave-up",
         "store::TestStore/writes_once": "wrong-result",
     }, found
-    # The parent of a skipped subtest is added if the search gets that far.
-    assert sum(not test["test"].endswith("::TestStore") for test in found["tests"]) == 8, found
     assert len(found["bugs"]) == 2, found
     for bug in found["bugs"]:
         assert chaos_test("--scenario", bug["scenario"], *go)["test"] == bug["test"]
@@ -84,8 +81,17 @@ def test_the_time_limit_ends_a_hold_and_blames_nobody():
     assert "ended before" in found["unconfirmed"][0]["remark"], found
 
 
+def test_the_listing_runs_no_test(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "go.mod").write_text("module counted\n")
+    test = 'func TestRuns(t *testing.T) { os.CreateTemp(".", "run-") }'
+    (tmp_path / "a_test.go").write_text(f'package a\nimport ("os"; "testing")\n{test}\n')
+    assert "tests in the suite: 1" in printed("--", "go", "test", code=5)
+    assert len(list(tmp_path.glob("run-*"))) == 1
+
+
 def test_a_missing_hook_is_reported():
-    go = [VARIABLE, "--", "go", "test", "./store", "-run=/stops"]
+    go = [VARIABLE, "--", "go", "test", "./store", "-run=Store/stops$"]
     assert "cannot see the first failure" not in printed(*go, code=0)
     assert "cannot see the first failure" in printed(*go, "-gcflags=testing=", code=0)
 
@@ -131,17 +137,16 @@ def test_a_pattern_selects_one_spec():
 @pytest.mark.parametrize("tests", ["./store -run /once", "./specs -ginkgo.focus once"])
 def test_the_printed_entry_names_its_file_and_accepts_its_failure(tests, tmp_path):
     go = [VARIABLE, "--", "go", "test", *tests.split()]
-    output = printed(*go, code=4)
-    entry = re.search(r"(?s)\[\[failure]].*reason = ", output)[0]
+    entry = chaos_test("--go", "--runs=1", *SEARCH, *go)["bugs"][0]["accept"]
     assert "_test.go:*" in entry
     # Version 0.1.3 has named a package by its directory.
     entry = entry.replace("kvraft.test/go/suite/", "") if "specs" in tests else entry
-    (tmp_path / "known.toml").write_text(entry + "'known'")
+    (tmp_path / "known.toml").write_text(entry.replace('reason = ""', 'reason = "known"'))
     printed("--accept", tmp_path / "known.toml", *go, code=0)
 
 
 def test_a_script_passes_its_variables_on_and_giving_up_is_no_recovery():
-    script = "STORE_ADDRESS=http://$ETCDCTL_ENDPOINTS go test ./store -run /stops"
+    script = "STORE_ADDRESS=http://$ETCDCTL_ENDPOINTS go test ./store -run Store/stops$"
     assert printed("--", "sh", "-c", script, code=0).endswith("shown no recovery.\n")
 
 

@@ -39,3 +39,14 @@ def test_pytest_holds_a_test_until_its_program_has_recovered(monkeypatch):
     found = chaos_test("-n", "1", "--runs=1", *pytest_command)
     assert found["verdict"] == "passed", found
     assert [advice["kind"] for advice in found["advice"]] == ["slow-recovery"], found
+
+
+def test_the_first_round_finds_three_bugs_and_blames_no_correction(monkeypatch):
+    monkeypatch.chdir(Path(__file__).parent / "hotel")
+    pytest_command = ["--pytest", "--", sys.executable, "-m", "pytest"]
+    found = chaos_test("-n", "1", "--allow-giving-up", "--keep-going", "--runs=36", *pytest_command)
+    causes = {group["test"].split("[")[1]: group["text"] for group in found["failures"]}
+    assert sorted(causes) == ["Bookings]", "Desk]", "Rates]"], found
+    assert "the comparison of its retry failed" in causes["Bookings]"], found
+    assert "lease not found" in causes["Desk]"] and "gap" in causes["Rates]"], found
+    assert found["unfinished_round"] is None, found

@@ -59,12 +59,13 @@ def test_public_bug_of_kopf(controller, test, cause):
 
 
 @pytest.mark.parametrize(
-    "controller, test",
-    [("node public/informer.js", "cache"), (REPLICA_SET, "replica_set")],
+    "controller, test, runs",
+    [("node public/informer.js", "cache", 5), (REPLICA_SET, "replica_set", 12)],
     ids=["informer", "replica_set"],
 )
-def test_public_controller_passes(controller, test):
-    found = chaos_test(controller, ["pytest", f"public/test_{test}.py"], "--seed=1", "--runs=4")
+def test_public_controller_passes(controller, test, runs):
+    options = ["--seed=1", f"--runs={runs}"]
+    found = chaos_test(controller, ["pytest", f"public/test_{test}.py"], *options)
     assert found["verdict"] == "passed" and not found["suspicious"], found
 
 
@@ -90,7 +91,7 @@ def test_client_go_is_not_blamed_for_noticing_a_silence_later_than_the_test():
     test = ["pytest", "public/test_replica_set.py"]
     found = chaos_test(REPLICA_SET, test, "--faults=half-open", "--runs=1")
     assert found["verdict"] == "passed" and not found["suspicious"], found
-    assert found["runs"][-1]["failure"] == "gave-up", found
+    assert [advice["kind"] for advice in found["advice"]] == ["slow-recovery"], found
 
 
 def test_the_recording_has_the_requests_but_no_token():

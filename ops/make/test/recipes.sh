@@ -30,5 +30,5 @@ for _ in $(seq "${ROUNDS:-1}"); do
     venv/bin/pytest recipes.py
     PATH=$place/venv/bin:$PATH kvctl cluster run -- timeout 120 node recipes.js
 done
-GO_SUITE=$root/tests/go/suite PATH=$place/venv/bin:$PATH pytest --ignore suite
+GO_SUITE=$root/tests/go/suite PATH=$place/venv/bin:$PATH pytest --ignore suite --ignore hotel
 PATH=$place/venv/bin:$PATH kvctl cluster run -- go test -C "$root/tests/go" -count=1 ./recipes

@@ -26,8 +26,17 @@ pub struct CallRecord {
     pub values: Vec<String>,
     /// Keyed hash of the request. It tells a repetition without revealing values.
     pub fingerprint: u64,
+    /// The same for its keys and values without numbers, which the writes of a loop mostly share.
+    #[serde(default)]
+    pub shape: u64,
     /// True if the call may change keys.
     pub is_write: bool,
+    /// True if it only removes keys or a lease.
+    #[serde(default)]
+    pub is_deletion: bool,
+    /// For a transaction with comparisons, whether they have held.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub has_comparison_held: Option<bool>,
     /// True if a node answers it alone, so that no trouble with the leader makes it fail.
     #[serde(default)]
     pub is_local: bool,

@@ -36,6 +36,7 @@ pub struct Call {
     pub writes: Vec<(Bytes, Bytes)>,
     pub reads: Vec<(Bytes, Bytes)>,
     pub values: Vec<Bytes>,
+    pub has_comparisons: bool,
     pub lease: i64,
     /// Past revision that is read, or zero.
     pub revision: i64,
@@ -113,10 +114,20 @@ impl Call {
                 self.lease = if put.lease == 0 { self.lease } else { put.lease };
             }
             Request::RequestTxn(txn) => {
+                self.has_comparisons |= !txn.compare.is_empty();
                 let operations = txn.success.into_iter().chain(txn.failure);
                 operations.filter_map(|it| it.request).for_each(|it| self.add(it));
                 self.reads.extend(txn.compare.into_iter().map(|it| (it.key, it.range_end)));
             }
+        }
+    }
+
+    /// Returns true if the call can only remove keys or a lease.
+    pub fn is_deletion(&self) -> bool {
+        match self.method {
+            Method::Txn => !self.writes.is_empty() && self.values.is_empty(),
+            Method::DeleteRange | Method::LeaseRevoke | Method::Unlock | Method::Resign => true,
+            _ => false,
         }
     }
 
@@ -159,22 +170,30 @@ pub fn selects_range(spec: &ClientFaultSpec, start: &[u8], end: &[u8]) -> bool {
         && spec.prefix.as_ref().is_none_or(|it| start.starts_with(it.as_bytes()) || contains(it))
 }
 
-/// True unless the response to a write says that it changed nothing.
-pub fn has_changed_keys(method: &Method, response: &Bytes) -> bool {
-    fn changes(response: Response) -> bool {
+/// Effect of a write on the keys. A transaction has the greatest effect of its operations.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub enum Effect {
+    Nothing,
+    Deletion,
+    Put,
+}
+
+pub fn effect_of(method: &Method, response: &Bytes) -> Effect {
+    fn effect(response: Response) -> Effect {
         match response {
-            Response::ResponseRange(_) => false,
-            Response::ResponsePut(_) => true,
-            Response::ResponseDeleteRange(delete) => delete.deleted > 0,
+            Response::ResponsePut(_) => Effect::Put,
+            Response::ResponseDeleteRange(delete) if delete.deleted > 0 => Effect::Deletion,
+            Response::ResponseDeleteRange(_) | Response::ResponseRange(_) => Effect::Nothing,
             Response::ResponseTxn(txn) => {
-                txn.responses.into_iter().filter_map(|it| it.response).any(changes)
+                let responses = txn.responses.into_iter().filter_map(|step| step.response);
+                responses.map(effect).max().unwrap_or(Effect::Nothing)
             }
         }
     }
     match method {
-        Method::Txn => changes(Response::ResponseTxn(decode(response))),
-        Method::DeleteRange => changes(Response::ResponseDeleteRange(decode(response))),
-        _ => true,
+        Method::Txn => effect(Response::ResponseTxn(decode(response))),
+        Method::DeleteRange => effect(Response::ResponseDeleteRange(decode(response))),
+        _ => Effect::Put,
     }
 }
 
@@ -191,11 +210,15 @@ struct HeaderOnly {
     header: Option<pb::ResponseHeader>,
 }
 
-pub fn record_response(record: &mut CallRecord, response: &Bytes) {
+pub fn record_response(record: &mut CallRecord, response: &Bytes, has_comparisons: bool) {
     if record.is_write || record.revision == 0 {
         let header = decode::<HeaderOnly>(response).header;
         record.revision = header.map_or(0, |it| it.revision);
     }
-    record.is_applied = record.is_write && has_changed_keys(&record.method, response);
+    let effect = effect_of(&record.method, response);
+    record.is_applied = record.is_write && effect != Effect::Nothing;
+    record.is_deletion |= effect == Effect::Deletion;
+    record.has_comparison_held =
+        has_comparisons.then(|| decode::<pb::TxnResponse>(response).succeeded);
     (record.lease, record.ttl) = lease_of(&record.method, response).unwrap_or((record.lease, 0));
 }

@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
 use tonic::body::Body;
 
-use crate::call_summary::{Call, Route, has_changed_keys, lease_of, record_response};
+use crate::call_summary::{Call, Effect, Route, effect_of, lease_of, record_response};
 use crate::client::{Client, Connection, cost};
 use crate::errors::{Failure, requires_leader};
 use crate::faults::{ActiveFault, Claim};
@@ -105,7 +105,8 @@ impl PendingCall {
         let is_write = !call.writes.is_empty();
         client.traffic.borrow_mut().writes += u64::from(is_write);
         // A write that has changed nothing is not the commit that the fault waits for.
-        let claim = claim.filter(|_| !is_write || has_changed_keys(&call.method, response));
+        let claim =
+            claim.filter(|_| !is_write || effect_of(&call.method, response) != Effect::Nothing);
         let Some(mut claim) = claim else {
             record.record.iter_mut().for_each(|it| it.fault = connection.response_cut());
             record.finish(Ok(response));
@@ -211,6 +212,7 @@ struct PendingRecord {
     record: Option<Box<CallRecord>>,
     node: NodeId,
     began: Instant,
+    has_comparisons: bool,
     has_met_fault: bool,
     is_served: bool,
 }
@@ -229,6 +231,7 @@ impl PendingRecord {
             record,
             node,
             began: Instant::now(),
+            has_comparisons: call.has_comparisons,
             has_met_fault: false,
             is_served: false,
         }
@@ -245,7 +248,9 @@ impl PendingRecord {
         if let Some(record) = &mut self.record {
             record.error = answer.err().map(|status| status.message().to_owned());
             record.is_lost = answer.is_ok() && record.fault.is_some();
-            answer.iter().for_each(|response| record_response(record, response));
+            if let Ok(response) = answer {
+                record_response(record, response, self.has_comparisons);
+            }
         }
     }
 }

@@ -13,6 +13,9 @@ use kvraft_control::relay::Recording;
 /// Maximum number of keys and of values in a record.
 const MAX_KEYS: usize = 8;
 
+/// Number of letters that go into the shape of a write.
+const SHAPE_BYTES: usize = 1024;
+
 const BUFFER_BYTES: usize = 64 << 10;
 
 pub struct Recorder {
@@ -48,8 +51,14 @@ impl Recorder {
         }
         (record.lease, record.revision) = (call.lease, call.revision);
         record.is_write = !call.writes.is_empty();
+        record.is_deletion = call.is_deletion();
         record.is_local = call.route == Route::Local;
         record.fingerprint = self.fingerprint(request);
+        let texts = call.writes.iter().map(|(key, _)| key).chain(&call.values);
+        // Numbers and random ids differ from write to write.
+        let is_stable = |byte: &&u8| byte.is_ascii_alphabetic() && !byte.is_ascii_hexdigit();
+        let letters = Vec::from_iter(texts.flatten().filter(is_stable).take(SHAPE_BYTES));
+        record.shape = self.fingerprint((letters, call.lease == 0, call.has_comparisons));
     }
 
     pub fn fingerprint(&self, request: impl Hash) -> u64 {

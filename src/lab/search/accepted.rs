@@ -8,9 +8,9 @@ use std::collections::BTreeSet;
 use regex::{Captures, Regex};
 use serde::{Deserialize, Serialize};
 
-use crate::classification::FailureKind;
 use crate::complaint::{Complaint, complaints};
 use crate::findings::{self, Finding, FindingKind};
+use crate::questions::FailureKind;
 use crate::record::RunRecord;
 use crate::scenarios::fault_kinds;
 use kvraft_scenario::Scenario;

@@ -7,20 +7,17 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::assumptions::Assumptions;
 use crate::catalogue::Setting;
-use crate::classification::{FailureKind, classify};
 use crate::findings::{EndState, Finding, FindingKind, find};
 use crate::options::SearchOptions;
-use crate::order::Stage;
+use crate::order::Round;
 use crate::phases::{ClientProfile, MAX_REVOKED_TTL, lease_ttls};
 use crate::planner::Planner;
 use crate::preparation::FIRST_TIMEOUT;
-use crate::questions::{Advice, Answer, answer};
-use crate::record::{FaultRecord, RunRecord};
+use crate::questions::{Advice, Answer, Excuses, FailureKind};
+use crate::record::RunRecord;
 use crate::runner::{RunName, RunRequest};
 use crate::scenarios::fault_kinds;
-use kvraft_chaos::client::ClientFaultKind;
 use kvraft_config::{ClusterConfig, Timings};
 use kvraft_scenario::Scenario;
 use kvraft_suite::TestId;
@@ -30,17 +27,10 @@ const SLOWDOWN: u32 = 3;
 pub const FAULT_ALLOWANCE: Duration = Duration::from_secs(30);
 
 /// Time for which a failed test is held, so that its program can recover.
-const HOLD: Duration = Duration::from_secs(30);
+pub const HOLD: Duration = Duration::from_secs(30);
 
 /// Time limit of a single test's first run. One that hangs must leave time for the others.
-const FIRST_TEST_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// Time beyond that of the first run, from which a failure is too slow to repeat at once.
-/// It exceeds the usual waits of tests, so that an ordinary failure ends the search early.
-const SLOW_FAILURE: Duration = Duration::from_secs(45);
-
-/// Number of calls beyond which a test gets no larger share of the runs.
-const MAX_WEIGHT: usize = 30;
+const FIRST_TEST_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Scenario that the user has given, and its cluster. Planned faults take the place of its steps.
 pub struct Given {
@@ -65,13 +55,16 @@ pub struct Case<'g> {
     pub is_finished: bool,
     /// True if the case has a confirmed bug, and leaves the time to the others.
     pub is_retired: bool,
-    /// True if only a crash is a bug after a revocation. The holder of a lock learns of it too late
-    /// and need not take the lock again, and without a hook, no recovery can be seen.
-    excuses_revocation: bool,
+    /// True if the test keeps its subtests, which otherwise become cases of their own.
+    pub is_whole: bool,
+    excuses: Excuses,
     /// Number of runs that are under way.
     pub running: u32,
     /// Number of runs with faults that have begun.
     pub runs: u32,
+    /// Numbers of the first round's runs that have begun, and that have their verdict.
+    pub first_runs_begun: u32,
+    pub first_runs_judged: u32,
     /// Number of failures for which no fault was to blame.
     pub doubts: u32,
 }
@@ -108,7 +101,10 @@ impl<'g> Case<'g> {
             planner: None,
             is_finished: false,
             is_retired: false,
-            excuses_revocation: false,
+            is_whole: given.scenario.test.is_some(),
+            excuses: Excuses::default(),
+            first_runs_begun: 0,
+            first_runs_judged: 0,
             running: 0,
             runs: 0,
             doubts: 0,
@@ -121,10 +117,7 @@ impl<'g> Case<'g> {
         let reference = baseline.map(|baseline| baseline.reference.clone());
         let mut timeout = self.timeout;
         let mut hold = HOLD;
-        let is_revocation = self.test.is_some() && fault_kinds(&scenario).contains("revoke-leases");
-        if is_revocation && self.excuses_revocation {
-            hold = Duration::ZERO;
-        } else if is_revocation {
+        if self.test.is_some() && fault_kinds(&scenario).contains("revoke-leases") {
             // A client learns of it at its next renewal, a third of the lease later.
             let ttls = reference.iter().flat_map(|run| lease_ttls(run).into_values());
             let unnoticed = ttls.max().unwrap_or_default().min(MAX_REVOKED_TTL) / 3;
@@ -138,6 +131,7 @@ impl<'g> Case<'g> {
             timeout,
             hold,
             reference,
+            excuses: self.excuses,
             limit: self.limit.clone(),
             job: Cell::default(),
             expected_end: settled.and_then(|baseline| baseline.end_state.clone()),
@@ -153,18 +147,18 @@ impl<'g> Case<'g> {
     pub fn begin(&mut self, reference: &RunRecord, options: &SearchOptions) {
         if !options.has_given_faults {
             self.timeout = options.timeout.unwrap_or(FAULT_ALLOWANCE + reference.lasted * SLOWDOWN);
-            let mut setting = setting(&self.given.config, &options.services);
-            setting.has_stages = self.test.is_some() && reference.kubernetes.is_none();
-            let mut planner = Planner::new(reference, setting, options.seed, &options.kinds);
-            if self.test.is_some() && options.kinds.is_empty() {
-                planner.assumptions = Assumptions::of(reference);
-                if let [client] = &reference.clients[..] {
-                    let hold = ClientProfile::new(reference, client).hold;
-                    let has_lock = hold.is_some_and(|hold| hold.is_lock);
-                    self.excuses_revocation = has_lock || !reference.is_hooked;
-                }
+            let is_of_suite = self.test.is_some() && reference.kubernetes.is_none();
+            if is_of_suite && options.kinds.is_empty() {
+                let revocation = match &reference.clients[..] {
+                    [client] if reference.is_hooked => {
+                        ClientProfile::new(reference, client).hold.is_some_and(|hold| hold.is_lock)
+                    }
+                    clients => clients.len() == 1,
+                };
+                self.excuses = Excuses { revocation, half_open: true };
             }
-            self.planner = Some(planner);
+            let setting = setting(&self.given.config, &options.services, is_of_suite);
+            self.planner = Some(Planner::new(reference, setting, options.seed, &options.kinds));
         }
         self.baseline = Some(Baseline {
             reference: Rc::new(reference.clone()),
@@ -174,77 +168,40 @@ impl<'g> Case<'g> {
         });
     }
 
-    /// Returns the number of runs with faults that have not begun.
-    pub fn remaining(&self) -> u32 {
+    /// Returns the round of each run with faults that has not begun. A given scenario has one run.
+    pub fn rounds(&self) -> Vec<Round> {
         match &self.planner {
-            _ if self.is_finished => 0,
-            Some(planner) => planner.remaining() as u32,
-            None => u32::from(self.runs == 0),
+            _ if self.is_finished || self.is_retired => Vec::new(),
+            Some(planner) => planner.rounds().collect(),
+            None => Vec::from_iter((self.runs == 0).then_some(Round::First)),
         }
     }
 
-    /// Returns the stage of the next run, and the runs so far for each thousand calls.
-    pub fn position(&self) -> (Stage, u32) {
-        let Some(baseline) = &self.baseline else { return (Stage::First, 0) };
-        match self.planner.as_ref().map_or(Some(Stage::First), Planner::stage) {
-            // The first stage already has a plan for each write.
-            Some(Stage::First) => (Stage::First, self.runs),
-            _ if self.runs == 0 => (Stage::First, 0),
-            stage => {
-                let calls = baseline.reference.calls.len().clamp(1, MAX_WEIGHT) as u32;
-                (stage.unwrap_or(Stage::Nodes), self.runs * 1000 / calls)
-            }
+    /// Returns the number of the first round's runs that lack a verdict, as far as they are known.
+    pub fn first_runs_left(&self) -> u32 {
+        if self.is_finished || self.is_retired {
+            return 0;
         }
-    }
-
-    /// Returns the share of the first faults that the test has had.
-    pub fn progress(&self) -> f64 {
-        match &self.planner {
-            _ if self.is_retired => 1.0,
-            Some(planner) => planner.progress(),
-            None => f64::from(self.runs > 0),
-        }
+        let waiting = self.rounds().into_iter().filter(|round| *round == Round::First).count();
+        waiting as u32 + self.first_runs_begun - self.first_runs_judged
     }
 
     pub fn class(&self) -> Option<&str> {
         self.test.as_ref().map(|test| test.class.as_str())
     }
 
-    /// Returns true if the examination of a failed run should wait for the other plans. In a suite,
-    /// such runs wait beside the others instead.
-    pub fn is_slow(&self, run: &RunRecord) -> bool {
-        let usual = self.baseline.as_ref().map_or(run.lasted, |it| it.reference.lasted);
-        let is_long = run.exit_code.is_none() || run.lasted > usual + SLOW_FAILURE;
-        self.test.is_none()
-            && run.has_fired()
-            && (is_long || run.faults.iter().any(FaultRecord::is_half_open))
+    fn answer(&self, run: &RunRecord) -> Option<Answer> {
+        Answer::of(run, &self.baseline.as_ref()?.reference, self.excuses)
     }
 
     /// Returns `None` if the command has not failed.
     pub fn classify(&self, run: &RunRecord) -> Option<FailureKind> {
-        classify(run, self.baseline.as_ref().map_or(run, |baseline| &baseline.reference))
+        Some(self.answer(run)?.kind(run))
     }
 
     /// Returns the reason why a failed run shows no bug, unless its test has given up.
-    pub fn advice(&self, run: &RunRecord, options: &SearchOptions) -> Option<Advice> {
-        if !run.has_fired() || self.classify(run)? == FailureKind::GaveUp {
-            return None;
-        }
-        let is_ordinary_search = self.test.is_some()
-            && self.planner.is_some()
-            && options.kinds.is_empty()
-            && run.kubernetes.is_none();
-        let mut specs = run.faults.iter().filter_map(|fault| fault.of_client.as_ref());
-        let is_revoked = specs.any(|spec| spec.kind == ClientFaultKind::RevokeLeases);
-        match answer(run, &self.baseline.as_ref()?.reference) {
-            Some(Answer::Bug) => None,
-            _ if is_revoked && self.excuses_revocation => Some(Advice::RevokedLease),
-            _ if is_ordinary_search && run.faults.iter().any(FaultRecord::is_half_open) => {
-                Some(Advice::MissingKeepalive)
-            }
-            Some(Answer::Advice(advice)) => Some(advice),
-            _ => None,
-        }
+    pub fn advice(&self, run: &RunRecord) -> Option<Advice> {
+        self.answer(run)?.advice()
     }
 }
 
@@ -275,14 +232,14 @@ impl Baseline {
     }
 }
 
-fn setting(config: &ClusterConfig, services: &[String]) -> Setting {
+fn setting(config: &ClusterConfig, services: &[String], is_of_suite: bool) -> Setting {
     let Timings { election_timeout_max_millis: millis, slow, .. } = config.timings;
     let election = Duration::from_millis(millis + millis / 2) * slow.0;
     Setting {
         nodes: config.nodes,
         election: config.consensus.capabilities().stable_leader.then_some(election),
         services: services.to_vec(),
-        has_stages: false,
+        is_of_suite,
         with_failover: Default::default(),
     }
 }

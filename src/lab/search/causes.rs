@@ -2,9 +2,8 @@
 
 use std::mem::discriminant;
 
-use crate::classification::FailureKind;
 use crate::findings::Finding;
-use crate::questions::Advice;
+use crate::questions::{Advice, FailureKind};
 use kvraft_scenario::Scenario;
 
 #[derive(Clone)]
@@ -47,14 +46,10 @@ impl Cause {
             _ => false,
         }
     }
-
-    /// Returns true if the cause says the same as `finding`, which may be of another run.
-    pub fn is(&self, finding: &Finding) -> bool {
-        matches!(self, Cause::Finding(own) if own.text == finding.text)
-    }
 }
 
 /// Runs of one test with the same kind of cause. The other fields are those of the first run.
+#[derive(Clone)]
 pub struct Group {
     pub cause: Cause,
     pub runs: u32,
@@ -64,7 +59,7 @@ pub struct Group {
     pub file: Option<String>,
     /// Line with which the test has reported its failure.
     pub message: Option<String>,
-    /// The calls at the fault, and the last output.
+    /// The calls that explain the failure, and the last output.
     pub calls: Vec<String>,
     pub output: Vec<String>,
     /// Reason why the runs do not fail the test.
@@ -100,7 +95,7 @@ impl Groups {
         }
     }
 
-    pub(crate) fn has_like(&self, other: &Group) -> bool {
+    pub fn has_like(&self, other: &Group) -> bool {
         self.0.iter().any(|group| group.is_like(other))
     }
 

@@ -32,6 +32,10 @@ pub fn own_calls(run: &RunRecord) -> impl Iterator<Item = &CallRecord> + Clone {
     own.filter(|call| call.method != Method::WatchEvents)
 }
 
+pub fn failed_calls(run: &RunRecord) -> impl Iterator<Item = FailedCall<'_>> {
+    own_calls(run).filter_map(|call| FailedCall::of(run, call))
+}
+
 /// Returns the faults that have met the command.
 pub fn own_faults(run: &RunRecord) -> impl Iterator<Item = &FaultRecord> {
     let fired = run.faults.iter().filter(|fault| fault.fired && !fault.is_of_service);

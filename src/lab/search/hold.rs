@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use crate::questions::{Answer, answer};
+use crate::questions::Answer;
 use crate::record::{FaultRecord, RunRecord, parse_calls};
 use crate::runner::RunRequest;
 use kvraft_control::call_record::unix_micros;
@@ -50,6 +50,7 @@ impl HeldTest<'_> {
             // The relay does not know the faults of nodes. Without their times, no recovery counts.
             run.faults.push(FaultRecord { fired: true, ..FaultRecord::default() });
         }
-        run.has_fired() && answer(&run, reference) == Some(Answer::NoRecovery)
+        run.has_fired()
+            && Answer::of(&run, reference, self.request.excuses) == Some(Answer::NoRecovery)
     }
 }

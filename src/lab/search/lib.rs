@@ -5,9 +5,9 @@
 //!
 //! 1. If the tests of a suite can run alone, each is a case of its own (`case.rs`).
 //! 2. The first run of a case has no faults, and shows the phases of each client (`phases.rs`).
-//! 3. The catalogue has a plan for each fault that can meet a phase (`catalogue/`), and one table
-//!    decides their order (`order.rs`).
-//! 4. A test that fails is held, to see whether its program recovers (`questions.rs`).
+//! 3. The catalogue has a plan for each fault that can meet a phase (`catalogue/`). Those that
+//!    have found bugs make up the first round (`order.rs`).
+//! 4. Three questions decide whether a failure is a bug (`questions.rs`).
 //! 5. After a failure, further runs show that a fault is to blame (`search/examination.rs`).
 //! 6. The reduction removes the steps that the failure does not need (`reduction.rs`).
 //!
@@ -27,12 +27,12 @@ mod assumptions;
 mod case;
 mod catalogue;
 mod causes;
-mod classification;
 mod client_processes;
 mod complaint;
 mod endpoint_variable;
 mod failed_calls;
 mod findings;
+mod giving_up;
 mod hold;
 mod kubernetes;
 mod operator;
@@ -62,7 +62,6 @@ pub use accepted::{AcceptedError, AcceptedFailures};
 pub use assessment::{Assessment, Skip};
 pub use case::Given;
 pub use causes::{Cause, Group, Groups};
-pub use classification::FailureKind;
 pub use endpoint_variable::EndpointVariable;
 pub use findings::{Finding, FindingKind};
 pub use operator::add as add_operator;
@@ -70,10 +69,10 @@ pub use options::SearchOptions;
 pub use plan::PlannedKind;
 pub use planner::Coverage;
 pub use preparation::{TestProgram, Variables};
-pub use questions::Advice;
+pub use questions::{Advice, FailureKind};
 pub use record::{Ending, Outcome, RunRecord};
 pub use report::Report;
-pub use results::{CaseResult, Conclusion, Counts, Results, TimeUp, Verdict};
+pub use results::{CaseResult, Conclusion, Counts, Results, UnfinishedRound, Verdict};
 pub use run::{Application, run};
 pub use runner::{MAX_WAITING, Progress, RunName, RunRequest, Runner};
 pub use scenarios::{InvalidScenario, check_services, describe, empty_scenario, fault_kinds};

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use crate::accepted::AcceptedFailures;
-use crate::classification::FailureKind;
 use crate::plan::PlannedKind;
+use crate::questions::FailureKind;
 
 #[derive(Default)]
 pub struct SearchOptions {

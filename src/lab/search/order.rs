@@ -1,125 +1,73 @@
 //! Order of the plans.
 //!
-//! A search rarely has time for all plans, and one kind of fault can have dozens. So it runs in
-//! rounds: each kind gets one run before any kind gets another, and sits out two rounds after a
-//! slow fault. One table decides the rest, both which kind goes first in a round and which of its
-//! plans goes first.
+//! A search rarely has time for all plans, so it makes them in rounds. The first round has the
+//! faults that have found bugs in real programs, and a search passes only after it. All tests of a
+//! suite finish a round before any of them begins the next.
 
-use crate::phases::Phase::{self, Acquiring, Connecting, Holding, Releasing, Watching, Writing};
-use crate::plan::Form::{self, *};
-use crate::plan::{Plan, PlannedKind};
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Round {
+    /// Each kind of `FIRST_ROUND`, once at each place where it can show a bug.
+    First,
+    /// An error at each distinct write, after which gocron-etcd-elector never campaigns again.
+    WriteErrors,
+    /// The other kinds and places.
+    Second,
+    /// Weaker forms of those faults, and further calls of the same code.
+    Third,
+    /// A client sees little of a node's fault that the earlier rounds have not shown it.
+    Nodes,
+    /// The test has already checked its results.
+    Teardown,
+}
 
-/// Kind of fault, phases and form. An empty list stands for any phase, and `None` for any form.
-type Row = (&'static str, &'static [Phase], Option<Form>);
+impl Round {
+    /// Returns the next round for a plan that probably tests the same code as another.
+    pub fn deferred_if(self, is_repetition: bool) -> Round {
+        match self {
+            Round::First | Round::WriteErrors if is_repetition => Round::Second,
+            Round::Second if is_repetition => Round::Third,
+            _ => self,
+        }
+    }
+}
 
-/// A plan belongs to the first row that fits it. A plan that fits none comes after them.
-const ORDER: &[Row] = &[
-    // The client's lease has ended, its write has an unknown outcome, or its watch is broken.
-    ("revoke-leases", &[], None),
-    ("lose-request", &[], Some(Renewal)),
-    ("expire-token", &[], None),
-    ("lose-response", &[], Some(Creation)),
-    ("compact-watch", &[], Some(Deletion)),
-    ("lag-watch", &[], Some(Endless)),
-    ("service-pause", &[], Some(BeforeCall)),
-    ("cut", &[Holding], Some(Long)),
-    ("expire-leases", &[], None),
-    ("refuse", &[Holding], Some(Long)),
-    ("lose-response", &[Writing], Some(Reset)),
-    ("reset", &[Watching], Some(Brief)),
-    ("compact-watch", &[], None),
-    ("restart-server", &[], None),
-    ("delay-watch", &[], Some(Gap)),
-    ("error", &[Connecting], Some(Endless)),
-    // The same can follow, but that depends on timing or on the client's library.
-    ("error", &[], Some(Renewal)),
-    ("error", &[Acquiring, Holding, Writing], Some(InARow)),
-    ("refuse", &[], Some(InNewRecovery)),
-    ("lose-response", &[Acquiring, Releasing], Some(Reset)),
-    ("lose-response", &[], None),
-    ("hold-write", &[Writing], Some(Unanswered)),
-    ("service-kill", &[Holding, Writing], None),
-    ("refuse", &[Watching], Some(Long)),
-    ("kill", &[Holding, Watching], Some(Long)),
-    ("stall-watch", &[], None),
-    ("service-pause", &[Holding], None),
-    ("service-terminate", &[Holding, Writing], None),
-    // The client must reconnect, or wait for the store.
-    ("hold-write", &[], None),
-    ("error", &[Holding], None),
-    ("error", &[Acquiring, Watching, Writing], None),
-    ("lag-watch", &[], Some(Long)),
-    ("cut", &[Watching], Some(Long)),
-    ("reset", &[Holding, Watching], None),
-    ("pause", &[Holding, Watching], None),
-    ("isolate", &[Holding, Watching], None),
-    ("lose-request", &[Acquiring, Holding, Writing], None),
-    ("service-kill", &[], None),
-    ("kill", &[Holding, Watching, Writing], None),
+/// Kinds of the first round, and a program whose bug each has found. A kind that applies to few
+/// programs comes early, because those are the programs in which it finds bugs.
+const FIRST_ROUND: [&str; 10] = [
+    // A leader's renewal hangs: the election of kubernetes_asyncio.
+    "lose-request",
+    // python-etcd3 never logs in again.
+    "expire-token",
+    // A holder loses its lease, without knowing or with an error: Patroni, etcd3 for Node,
+    // `etcdctl lock` and Moleculer.
+    "service-pause",
+    "cut",
+    "expire-leases",
+    "revoke-leases",
+    // A watch breaks: etcd3gw, kopf's index and the informer for Node.
+    "compact-watch",
+    // A write has an unknown outcome: every program that retries blindly.
+    "lose-response",
+    // A cache is behind: kopf.
+    "lag-watch",
+    // A watch goes silent: etcd3 for Node and Kubernetes' client for Python. This run is slowest.
+    "half-open",
 ];
 
-/// Number of the first rows, whose faults change what a client may believe.
-const PROMISING_ROWS: usize = 16;
-
-/// All tests of a suite run the plans of one stage before any of them begins the next.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Stage {
-    /// An error at each write, the loss of the leases, and a compaction under the watches.
-    First,
-    Promising,
-    Immediate,
-    Slow,
-    /// A client sees little of these that the earlier stages have not shown it.
-    Nodes,
-}
-
-pub fn stage(plan: &Plan) -> Stage {
-    match (plan.kind().name(), plan.variant.form) {
-        _ if plan.faults.len() > 1 && plan.is_immediate() => Stage::Promising,
-        _ if plan.faults.len() > 1 => Stage::Slow,
-        ("error", EachWrite) if plan.variant.is_deferred => Stage::Promising,
-        ("error", EachWrite) | ("revoke-leases" | "expire-leases" | "compact-watch", _) => {
-            Stage::First
-        }
-        _ if matches!(plan.kind(), PlannedKind::Store(_)) => Stage::Nodes,
-        (_, form) if form == EachWrite || row(plan) < PROMISING_ROWS => Stage::Promising,
-        _ if plan.is_immediate() => Stage::Immediate,
-        _ => Stage::Slow,
-    }
-}
-
-/// Returns the number of the plan's row.
-pub fn row(plan: &Plan) -> usize {
-    let fits = |(kind, phases, form): &Row| {
-        *kind == plan.kind().name()
-            && (phases.is_empty() || phases.contains(&plan.phase))
-            && form.is_none_or(|form| form == plan.variant.form)
-    };
-    match plan.variant.form {
-        // A controller's test only stops if its own set-up fails.
-        _ if plan.resource.is_some() && plan.phase == Connecting => ORDER.len() + 2,
-        // Many clients fail under this fault, and each run takes long.
-        _ if plan.kind().name() == "half-open" => ORDER.len() + 1,
-        FailedRecovery | EachWrite => 0,
-        _ => ORDER.iter().position(fits).unwrap_or(ORDER.len()),
-    }
+/// Returns the position of a kind in the first round.
+pub fn rank(kind: &str) -> usize {
+    FIRST_ROUND.iter().take_while(|name| **name != kind).count()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::plan::PlannedKind;
 
     #[test]
-    fn each_row_names_a_kind_and_no_earlier_row_hides_it() {
-        for (index, (kind, phases, form)) in ORDER.iter().enumerate() {
-            assert!(PlannedKind::all().any(|it| it.name() == *kind), "{kind}");
-            let hides = |(earlier_kind, earlier_phases, earlier_form): &Row| {
-                let has_all = phases.iter().all(|phase| earlier_phases.contains(phase));
-                earlier_kind == kind
-                    && (earlier_phases.is_empty() || (has_all && !phases.is_empty()))
-                    && (earlier_form.is_none() || earlier_form == form)
-            };
-            assert!(!ORDER[..index].iter().any(hides), "row {index}");
+    fn each_row_names_a_kind() {
+        for name in FIRST_ROUND {
+            assert!(PlannedKind::all().any(|kind| kind.name() == name), "{name}");
         }
     }
 }

@@ -83,6 +83,13 @@ pub struct CallGroup {
 }
 
 impl CallGroup {
+    /// Returns true if the calls change the store, and a fault can select them.
+    pub fn has_writes(&self) -> bool {
+        matches!(self.phase, Phase::Acquiring | Phase::Writing | Phase::Releasing)
+            && self.method.is_proposal()
+            && self.method.is_selectable()
+    }
+
     pub fn is_like(&self, other: &CallGroup) -> bool {
         (self.phase, &self.method, &self.keys) == (other.phase, &other.method, &other.keys)
     }
@@ -104,6 +111,8 @@ pub struct ClientProfile<'r> {
     /// The largest groups come first.
     pub groups: Vec<CallGroup>,
     pub hold: Option<Hold>,
+    /// Position from which the client only cleans up.
+    pub teardown: usize,
     run: &'r RunRecord,
 }
 
@@ -136,7 +145,8 @@ impl<'r> ClientProfile<'r> {
         let group = |((phase, method, keys), calls)| CallGroup { phase, method, keys, calls };
         let mut groups: Vec<_> = groups.into_iter().map(group).collect();
         groups.sort_by_key(|group| std::cmp::Reverse(group.calls.len()));
-        ClientProfile { name, calls, groups, hold, run }
+        let teardown = find_teardown(&calls);
+        ClientProfile { name, calls, groups, hold, teardown, run }
     }
 
     /// Returns the times of more than `shortest` between two requests, from call `first` on. The
@@ -200,6 +210,16 @@ pub fn held_leases<'c>(calls: impl IntoIterator<Item = &'c CallRecord>) -> BTree
 pub fn lease_ttls(run: &RunRecord) -> BTreeMap<i64, Duration> {
     let calls = run.calls.iter().filter(|call| call.ttl > 0);
     calls.map(|call| (call.lease, Duration::from_secs(call.ttl.unsigned_abs()))).collect()
+}
+
+/// Returns the position of the first deletion after the client's last work.
+fn find_teardown(calls: &[&CallRecord]) -> usize {
+    use Method::{LeaseKeepAlive, WatchCancel, WatchEvents};
+    let is_work = |call: &&CallRecord| {
+        !call.is_deletion && !matches!(call.method, LeaseKeepAlive | WatchCancel | WatchEvents)
+    };
+    let after_work = calls.iter().rposition(is_work).map_or(0, |index| index + 1);
+    (after_work..calls.len()).find(|index| calls[*index].is_deletion).unwrap_or(calls.len())
 }
 
 fn find_hold(run: &RunRecord, calls: &[&CallRecord]) -> Option<Hold> {

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
+use crate::order::Round;
 use crate::phases::Phase;
 use kvraft_chaos::client::{self, ClientFaultKind, ClientFaultSpec, ClientInjection, Description};
 use kvraft_chaos::{FaultSpec, NodeFault, NodeSelector};
@@ -10,93 +11,38 @@ use kvraft_scenario::Step;
 use kvraft_scenario::action::StepAction;
 use kvraft_scenario::program::{CallCondition, ServiceFault, ServiceFaultKind};
 
+/// Duration of a fault that ends before usual timeouts do.
+pub const BRIEF: Duration = Duration::from_millis(500);
+
 #[derive(Clone)]
 pub struct Plan {
     pub client: String,
     pub phase: Phase,
     /// Resource of Kubernetes that the faults aim at.
     pub resource: Option<String>,
-    pub variant: Variant,
+    pub round: Round,
     /// The last fault is the one that the plan is about. Earlier ones prepare it.
     pub faults: Vec<PlannedFault>,
 }
 
-/// Difference between the plans of one kind and phase.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Variant {
-    pub form: Form,
-    /// True if the plan runs after the others in its row of the [order](crate::order). It is a
-    /// weaker form of one of them, or repeats it for other calls of the same code.
-    pub is_deferred: bool,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Form {
-    /// The fault ends before usual timeouts do.
-    Brief,
-    /// It outlasts them, and the client's leases.
-    Long,
-    /// It lasts until the end of the run.
-    Endless,
-    /// It acts once, and makes nobody wait.
-    Once,
-    /// The same, for each write of a test in a suite.
-    EachWrite,
-    /// It also fails the first retries of a call.
-    InARow,
-    /// It resets the connection of one call.
-    Reset,
-    /// It leaves one call without an answer.
-    Unanswered,
-    /// It hits the creation of an object, whose repetition makes a second one.
-    Creation,
-    /// It hits the event of a deletion, of which a later list shows no trace.
-    Deletion,
-    /// It delays a watch without a start revision, which then misses changes.
-    Gap,
-    /// It begins shortly before a call of a client that holds a lock.
-    BeforeCall,
-    /// It hits the request with which the leader of an election renews its lock.
-    Renewal,
-    /// It hits the recovery from a first fault.
-    InRecovery,
-    /// The same, where that recovery has made calls that no earlier run has shown.
-    InNewRecovery,
-    /// It repeats a plan that the program has survived, and fails the first call of the recovery.
-    FailedRecovery,
-}
-
-impl Form {
-    pub fn first(self) -> Variant {
-        self.deferred_if(false)
-    }
-
-    pub fn deferred_if(self, is_deferred: bool) -> Variant {
-        Variant { form: self, is_deferred }
-    }
-}
-
 impl Plan {
-    pub fn main_fault(&self) -> &PlannedFault {
-        self.faults.last().expect("a plan has a fault")
-    }
-
     pub fn kind(&self) -> PlannedKind {
-        self.main_fault().fault.kind()
+        self.faults.last().expect("a plan has a fault").fault.kind()
     }
 
-    /// Returns true if the program gets an error at once, and is not made to wait.
+    /// Returns true if no fault makes a call of the program wait.
     pub fn is_immediate(&self) -> bool {
-        let breaks = |spec: &ClientFaultSpec| {
-            matches!(spec.kind, ClientFaultKind::Reset | ClientFaultKind::Refuse)
-        };
-        match self.variant.form {
-            Form::Once | Form::EachWrite | Form::InARow | Form::Reset | Form::Creation => true,
-            // The program has shown that it copes with the wait, if there is any.
-            Form::FailedRecovery => true,
-            Form::Brief => matches!(&self.main_fault().fault, Fault::Client(spec) if breaks(spec)),
-            _ => false,
-        }
+        use ClientFaultKind::*;
+        self.faults.iter().all(|planned| {
+            let Fault::Client(spec) = &planned.fault else { return false };
+            match spec.kind {
+                LoseRequest { reset } | LoseResponse { reset } => reset,
+                Error { .. } => spec.count.is_some(),
+                Reset | Refuse => planned.lasts.is_some_and(|time| time <= BRIEF),
+                CompactWatch | ExpireToken | ExpireLeases | RevokeLeases => true,
+                _ => false,
+            }
+        })
     }
 
     /// Returns the number of times that the faults hit the program. An outage counts once.
@@ -110,8 +56,9 @@ impl Plan {
 
     /// Returns true if the plans differ at most in the calls and times that they aim at.
     pub(crate) fn is_like(&self, other: &Plan) -> bool {
-        let kinds = |plan: &Plan| Vec::from_iter(plan.faults.iter().map(|it| it.fault.kind()));
-        (&self.client, self.phase, self.variant) == (&other.client, other.phase, other.variant)
+        let kind = |planned: &PlannedFault| (planned.fault.kind(), planned.lasts.is_some());
+        let kinds = |plan: &Plan| Vec::from_iter(plan.faults.iter().map(kind));
+        (&self.client, self.phase, self.round) == (&other.client, other.phase, other.round)
             && self.resource == other.resource
             && kinds(self) == kinds(other)
     }
@@ -225,6 +172,10 @@ impl fmt::Display for Fault {
 }
 
 impl PlannedFault {
+    pub fn from_the_start(spec: ClientFaultSpec) -> PlannedFault {
+        PlannedFault { start: Start::default(), fault: Fault::Client(spec), lasts: None }
+    }
+
     fn to_step(&self) -> Step {
         Step {
             text: self.fault.to_string(),

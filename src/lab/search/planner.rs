@@ -1,32 +1,27 @@
 //! Plans of one test: those that wait, and the share of them that has run.
 //!
-//! A plan that makes the program send calls that no run has shown yet has reached its code for
-//! recovery, and gets a second fault there.
+//! A plan that makes the program send additional calls has reached its code for recovery, and gets
+//! a second fault there.
 
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::collections::BTreeMap;
 
 use serde::Serialize;
 
 use crate::assumptions::Assumptions;
-use crate::catalogue::{self, BRIEF, Setting};
+use crate::catalogue::{self, Setting};
 use crate::kubernetes::locks::{Lock, locks};
-use crate::order::{self, Stage};
-use crate::phases::{Keys, Phase, condition_for};
-use crate::plan::{Fault, Form, Plan, PlannedFault, PlannedKind, Start};
+use crate::order::{self, Round};
+use crate::phases::Phase;
+use crate::plan::{Fault, Plan, PlannedFault, PlannedKind};
 use crate::record::{Outcome, RunRecord};
 use kvraft_chaos::client::{
     self, CallSelector, ClientFaultKind, ClientFaultSpec, Method, TransientError,
 };
 use kvraft_control::call_record::CallRecord;
-use kvraft_trial::program_link::is_successful;
 use kvraft_types::Random;
-
-/// Time that a program must still run after a call, so that a second fault can meet it.
-const MIN_REMAINDER: Duration = Duration::from_millis(500);
 
 /// Least share of the first run's calls that a later run must have to become the reference. A run
 /// with fewer was cut short by a busy machine.
@@ -34,17 +29,6 @@ const TYPICAL_SHARE: f64 = 2.0 / 3.0;
 
 /// Number of turns that a fault counts for if it makes the program wait.
 const SLOW_TURNS: u32 = 3;
-
-/// Client, method and keys of a call.
-type Signature = (String, Method, Keys);
-
-fn signature(call: &CallRecord) -> Signature {
-    (call.client.clone(), call.method.clone(), Keys::of_call(call))
-}
-
-fn turns_of(plan: &Plan) -> u32 {
-    if plan.is_immediate() { 1 } else { SLOW_TURNS }
-}
 
 /// Number of plans for one client and phase, and of those whose faults have fired in a run.
 #[derive(Serialize)]
@@ -101,19 +85,16 @@ pub struct Planner {
     setting: Setting,
     /// Empty if all kinds are allowed.
     allowed: Vec<PlannedKind>,
-    pub assumptions: Assumptions,
+    assumptions: Assumptions,
     random: Random,
-    /// Plans that have not run, in random order.
+    /// Plans that have not run, in random order after those of the first round.
     queue: Vec<Plan>,
     /// Plans that have run, and whether all of their faults fired.
     done: Vec<(Plan, bool)>,
-    /// Number of turns that each kind has had.
+    /// Number of turns that each kind has had, from the second round on.
     turns: BTreeMap<&'static str, u32>,
-    /// Kinds of which a plan has missed the program.
-    missed: BTreeSet<&'static str>,
-    /// Kinds that come last, because one of their plans has had a slow failure.
-    pub postponed: BTreeSet<&'static str>,
-    seen: BTreeSet<Signature>,
+    /// Plans of the first round that have missed the program, and have got a second chance.
+    missed: Vec<Plan>,
 }
 
 impl Planner {
@@ -123,65 +104,47 @@ impl Planner {
         seed: u64,
         allowed: &[PlannedKind],
     ) -> Self {
+        let is_ordinary = setting.is_of_suite && allowed.is_empty();
         let mut planner = Planner {
             reference: reference.clone(),
             first_calls: reference.calls.len(),
             setting,
             allowed: allowed.to_vec(),
-            assumptions: Assumptions::default(),
+            assumptions: if is_ordinary { Assumptions::of(reference) } else { Default::default() },
             random: Random::from_seed(seed),
             queue: Vec::new(),
             done: Vec::new(),
             turns: BTreeMap::new(),
-            missed: BTreeSet::new(),
-            postponed: BTreeSet::new(),
-            seen: reference.calls.iter().map(signature).collect(),
+            missed: Vec::new(),
         };
         planner.note_failover(reference);
         planner.refill();
         planner
     }
 
-    /// Returns the number of plans that can run next.
-    pub fn remaining(&self) -> usize {
-        self.available().count()
-    }
-
-    /// Returns those plans with their positions in the queue.
+    /// Returns the plans that can run next, with their positions in the queue.
     fn available(&self) -> impl Iterator<Item = (usize, &Plan)> {
         let allows_all = self.assumptions.allow_slow_faults();
-        let suits = move |plan: &Plan| {
-            allows_all || plan.is_immediate() || order::stage(plan) == Stage::First
-        };
-        self.queue.iter().enumerate().filter(move |(_, plan)| suits(plan))
+        self.queue.iter().enumerate().filter(move |(_, plan)| allows_all || plan.is_immediate())
     }
 
-    fn stage_of(&self, plan: &Plan) -> Stage {
-        if self.setting.has_stages { order::stage(plan) } else { Stage::Promising }
-    }
-
-    /// Returns the stage of the next plan.
-    pub fn stage(&self) -> Option<Stage> {
-        self.available().map(|(_, plan)| self.stage_of(plan)).min()
-    }
-
-    /// Returns the share of the first stage that has run.
-    pub fn progress(&self) -> f64 {
-        let is_first = |plan: &&Plan| self.stage_of(plan) == Stage::First;
-        let done = self.done.iter().map(|(plan, _)| plan).filter(is_first).count();
-        match done + self.queue.iter().filter(is_first).count() {
-            0 => f64::from(!self.done.is_empty() || self.remaining() == 0),
-            all => done as f64 / all as f64,
-        }
+    /// Returns the round of each plan that can run next.
+    pub fn rounds(&self) -> impl Iterator<Item = Round> {
+        self.available().map(|(_, plan)| plan.round)
     }
 
     /// Queues all plans, aimed at other calls than before where there is a choice.
-    pub fn refill(&mut self) {
+    fn refill(&mut self) {
         let mut plans = catalogue::plans(&self.reference, &self.setting, &mut self.random);
         plans.retain(|plan| plan.faults.iter().all(|it| self.allows(&it.fault)));
-        self.queue.clear();
-        while !plans.is_empty() {
-            self.queue.push(plans.swap_remove(self.random.below(plans.len() as u64) as usize));
+        let random = &mut self.random;
+        plans.sort_by_cached_key(|plan| (plan.round != Round::First).then(|| random.bits()));
+        self.queue = plans;
+        // Even a test without a write, a lease or a watch must meet a fault before it passes.
+        if self.done.is_empty()
+            && let Some(index) = self.next_index()
+        {
+            self.queue[index].round = Round::First;
         }
     }
 
@@ -202,20 +165,30 @@ impl Planner {
             || is_allowed(stands_for)
     }
 
-    /// Returns the best plan of a kind that has had the fewest turns.
-    pub fn take_next(&mut self) -> Option<Plan> {
+    /// After the first round, the kinds take turns, because one kind can have dozens of plans.
+    fn next_index(&self) -> Option<usize> {
         let position = |(_, plan): &(usize, &Plan)| {
             let kind = plan.kind().name();
-            let turns = self.turns.get(kind).copied().unwrap_or_default();
-            // Among equal plans, one for another client may show what an earlier kind has missed.
-            let is_alike = |done: &Plan| done.client == plan.client && done.phase == plan.phase;
-            let alike = self.done.iter().filter(|(done, _)| is_alike(done)).count();
-            let in_table = (order::row(plan), plan.variant.is_deferred);
-            (self.postponed.contains(kind), self.stage_of(plan), turns, in_table, alike)
+            let turn = match plan.round {
+                Round::First => order::rank(kind) as u32,
+                _ => self.turns.get(kind).copied().unwrap_or_default(),
+            };
+            (plan.round, turn, !plan.is_immediate(), plan.phase == Phase::Reading)
         };
-        let (index, _) = self.available().min_by_key(position)?;
-        let plan = self.queue.remove(index);
-        *self.turns.entry(plan.kind().name()).or_default() += turns_of(&plan);
+        self.available().min_by_key(position).map(|(index, _)| index)
+    }
+
+    /// Returns the next plan. When all have run, they begin again.
+    pub fn take_next(&mut self) -> Option<Plan> {
+        if self.next_index().is_none() {
+            self.refill();
+            self.queue.iter_mut().for_each(|plan| plan.round = plan.round.max(Round::Second));
+        }
+        let plan = self.queue.remove(self.next_index()?);
+        if plan.round >= Round::Second {
+            let turns = if plan.is_immediate() { 1 } else { SLOW_TURNS };
+            *self.turns.entry(plan.kind().name()).or_default() += turns;
+        }
         Some(plan)
     }
 
@@ -231,16 +204,15 @@ impl Planner {
         let has_fired = run.faults.iter().all(|fault| fault.fired);
         if has_fired && run.has_passed() {
             self.assumptions.learn(run, &self.reference);
-            self.queue.extend(self.during_recovery(&plan, run));
             self.queue.extend(self.with_failed_recovery(&plan, run));
         }
-        // A kind whose first plan has missed has not been tried yet.
-        let kind = plan.kind().name();
-        if !has_fired && self.missed.insert(kind) {
-            self.turns.entry(kind).and_modify(|turns| *turns -= turns_of(&plan));
+        let has_missed_before = self.missed.iter().any(|missed| missed.is_like(&plan));
+        if has_fired || has_missed_before || plan.round != Round::First {
+            self.done.push((plan, has_fired));
+        } else {
+            self.missed.push(plan.clone());
+            self.queue.push(plan);
         }
-        self.seen.extend(run.calls.iter().map(signature));
-        self.done.push((plan, has_fired));
         // The reference may have been untypical: with cold caches, another client wins the lock.
         let is_missed = run.outcome() == Outcome::NotFired && run.faults.iter().all(|it| !it.fired);
         let is_reference = is_missed && self.is_typical(run);
@@ -276,41 +248,6 @@ impl Planner {
         }
     }
 
-    fn during_recovery(&self, plan: &Plan, run: &RunRecord) -> Option<Plan> {
-        let [first] = &plan.faults[..] else { return None };
-        // A controller backs off for longer after each error, and would outlast a test's waits.
-        if run.kubernetes.is_some() {
-            return None;
-        }
-        let (began, _) = run.faults.first()?.span?;
-        let hit = run.first_hit()?;
-        let since_start =
-            run.calls.iter().filter(|it| it.ended_micros > began && is_successful(it));
-        let since_start: Vec<_> = since_start.collect();
-        let is_recovery = |call: &&CallRecord| {
-            call.began_micros > hit && run.offset(call.ended_micros) + MIN_REMAINDER < run.lasted
-        };
-        let is_new =
-            |call: &&CallRecord| is_recovery(call) && !self.seen.contains(&signature(call));
-        let is_own = |call: &&CallRecord| is_recovery(call) && call.client == plan.client;
-        let (index, form) = match since_start.iter().position(is_new) {
-            Some(index) => (index, Form::InNewRecovery),
-            None => (since_start.iter().position(is_own)?, Form::InRecovery),
-        };
-        let call = since_start[index];
-        let mut counted = since_start[..=index].to_vec();
-        counted.retain(|it| it.client == call.client);
-        // A refusal needs no traffic to fire, and breaks whatever the client has just rebuilt.
-        let fault = Fault::Client(ClientFaultSpec::new(&call.client, ClientFaultKind::Refuse));
-        let holds = call.lease != 0;
-        let lasts = Some(if holds { catalogue::long_duration(&self.reference) } else { BRIEF });
-        let start = Start { calls: Some(condition_for(call, &counted)), ..Start::default() };
-        let second = PlannedFault { start, fault, lasts };
-        let is_allowed = self.allows(&second.fault);
-        let faults = vec![first.clone(), second];
-        is_allowed.then(|| Plan { variant: form.first(), faults, ..plan.clone() })
-    }
-
     /// Returns the same plan with an error for the first call that only the recovery has made.
     fn with_failed_recovery(&self, plan: &Plan, run: &RunRecord) -> Option<Plan> {
         let [first] = &plan.faults[..] else { return None };
@@ -334,10 +271,10 @@ impl Planner {
         let mut spec = ClientFaultSpec::new(&plan.client, error);
         spec.method = Some(CallSelector::Method(method.clone()));
         spec.skip = count(&run.calls[..index], method) as u64;
-        let fault = Some(Fault::Client(spec)).filter(|it| self.allows(it))?;
-        let faults =
-            vec![PlannedFault { start: Start::default(), fault, lasts: None }, first.clone()];
-        Some(Plan { variant: Form::FailedRecovery.first(), faults, ..plan.clone() })
+        let error = PlannedFault::from_the_start(spec);
+        let is_allowed = self.allows(&error.fault);
+        let faults = vec![error, first.clone()];
+        is_allowed.then(|| Plan { round: plan.round.max(Round::Second), faults, ..plan.clone() })
     }
 
     /// Returns each plan, and whether its faults have fired in a run.

@@ -107,10 +107,6 @@ pub struct Change {
 }
 
 impl Change {
-    pub(crate) fn age_at(&self, micros: u64) -> Duration {
-        Duration::from_micros(micros.saturating_sub(self.micros))
-    }
-
     /// Describes the change of an object, as in "the deletion of default/web".
     pub(crate) fn describe(&self, resource: &Resource) -> String {
         let what = match self {
@@ -148,8 +144,12 @@ impl FaultRecord {
         }
     }
 
+    pub(crate) fn is(&self, kind: ClientFaultKind) -> bool {
+        self.of_client.as_ref().is_some_and(|spec| spec.kind == kind)
+    }
+
     pub(crate) fn is_half_open(&self) -> bool {
-        self.of_client.as_ref().is_some_and(|spec| spec.kind == ClientFaultKind::HalfOpen)
+        self.is(ClientFaultKind::HalfOpen)
     }
 }
 
@@ -275,8 +275,7 @@ impl RunRecord {
             let (began, _) = fault.span.filter(|_| fault.fired)?;
             // A fault with a count waits for its call.
             let counted = fault.of_client.as_ref().filter(|spec| spec.count.is_some());
-            let beneath = self.kubernetes.iter().flat_map(|it| &it.store_calls);
-            let mut calls = self.calls.iter().chain(beneath).filter(|call| call.fault.is_some());
+            let mut calls = self.calls.iter().filter(|call| call.fault.is_some());
             let call = counted.and_then(|spec| calls.find(|call| call.client == spec.client));
             Some(call.map_or(began, |call| call.began_micros))
         };
@@ -364,6 +363,7 @@ pub(crate) fn sample(calls: &str) -> RunRecord {
             ttl: (method == Method::LeaseGrant).into(),
             fault: is_lost.then_some(kvraft_chaos::FaultId(1)),
             is_applied: is_write,
+            is_deletion: is_delete || method == Method::LeaseRevoke || words[1] == "delete",
             keys: Vec::from_iter((key != "-").then_some(key)),
             began_micros: micros,
             ended_micros: micros,

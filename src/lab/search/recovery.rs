@@ -1,13 +1,20 @@
 //! The work that the faults of a run have broken, and its repetition by the program.
 
-use crate::failed_calls::{FailedCall, own_calls};
+use std::collections::btree_map::{BTreeMap, Entry};
+use std::time::Duration;
+
+use crate::failed_calls::{FailedCall, failed_calls};
 use crate::findings::lost_keys;
 use crate::record::RunRecord;
 use kvraft_chaos::client::Method;
 use kvraft_control::call_record::CallRecord;
+use kvraft_text::units::short_duration;
 use kvraft_trial::program_link::is_successful;
 
-/// Calls that can replace each other. All writes count as puts.
+/// Number of retries that exceeds those of a program which then passes the error on.
+const MANY_RETRIES: usize = 4;
+
+/// Calls that can replace each other. A write counts as a put or as a deletion.
 #[derive(PartialEq)]
 struct Work(Method, String);
 
@@ -22,6 +29,7 @@ impl Work {
     fn of(call: &CallRecord) -> Work {
         let method = match call.method {
             Method::WatchEvents | Method::WatchCancel => Method::Watch,
+            _ if call.is_deletion => Method::DeleteRange,
             _ if call.is_write => Method::Put,
             _ => call.method.clone(),
         };
@@ -32,48 +40,82 @@ impl Work {
 /// A call that has failed, or a key that was lost with its lease.
 struct Broken {
     work: Work,
-    micros: u64,
     text: String,
+    /// Times of the first failure and of the last.
+    since_micros: u64,
+    micros: u64,
+    /// Number of retries that have failed too.
+    retries: usize,
+    has_remedy: bool,
 }
 
-/// Returns false for the calls that only keep or end what the program has.
-pub fn is_work(call: &CallRecord) -> bool {
+/// Returns false for the calls that only keep or end a lease or a watch.
+fn is_work(call: &CallRecord) -> bool {
     !matches!(call.method, Method::LeaseKeepAlive | Method::LeaseRevoke | Method::WatchCancel)
 }
 
 fn broken(run: &RunRecord) -> Vec<Broken> {
-    let failed = own_calls(run).filter(|call| FailedCall::of(run, call).is_some());
-    let failed = failed.filter(|call| is_work(call) || call.method == Method::WatchCancel);
-    let calls = failed.map(|call| {
-        let work = Work::of(call);
-        let method = if work.0 == Method::Watch { &work.0 } else { &call.method };
-        let keys = call.keys.first().map_or(String::new(), |key| format!(" of `{key}`"));
-        let error = call.error.as_deref().unwrap_or("no response");
-        let text = format!("{}'s {method}{keys} failed ({error})", call.client);
-        Broken { work, micros: call.ended_micros, text }
-    });
-    let keys = lost_keys(run).map(|(_, loss)| Broken {
-        work: Work::new(Method::Put, &loss.key),
-        micros: loss.micros,
-        text: format!("`{}` was lost with its lease", loss.key),
-    });
-    calls.chain(keys).collect()
+    let mut calls = BTreeMap::new();
+    for FailedCall { call, has_remedy, .. } in failed_calls(run) {
+        let micros = call.ended_micros;
+        if !is_work(call) && call.method != Method::WatchCancel {
+            continue;
+        }
+        match calls.entry((&call.client, &call.method, &call.keys)) {
+            Entry::Vacant(entry) => {
+                let first = Broken::new(Work::of(call), describe_failure(call), micros);
+                entry.insert(Broken { has_remedy, ..first });
+            }
+            Entry::Occupied(mut entry) => {
+                entry.get_mut().retries += 1;
+                entry.get_mut().micros = micros;
+            }
+        }
+    }
+    let mut all = Vec::from_iter(calls.into_values());
+    all.sort_by_key(|part| part.since_micros);
+    all.extend(lost_keys(run).map(|(_, loss)| {
+        let text = format!("`{}` was lost with its lease", loss.key);
+        Broken::new(Work::new(Method::Put, &loss.key), text, loss.micros)
+    }));
+    all
 }
 
-/// Returns the work that the store has done for the program, with its times.
-fn done(run: &RunRecord) -> impl Iterator<Item = (Work, u64)> {
+fn describe_failure(call: &CallRecord) -> String {
+    let method = if Work::of(call).0 == Method::Watch { &Method::Watch } else { &call.method };
+    let keys = call.keys.first().map_or(String::new(), |key| format!(" of `{key}`"));
+    let outcome = match &call.error {
+        Some(error) => format!("failed ({error})"),
+        None if call.is_applied => "took effect, but got no response".to_owned(),
+        None => "got no response".to_owned(),
+    };
+    format!("{}'s {method}{keys} {outcome}", call.client)
+}
+
+/// Returns the calls that the store has served, with their times.
+fn done(run: &RunRecord) -> impl Iterator<Item = (&CallRecord, u64)> {
     run.calls.iter().filter(|call| is_work(call)).filter_map(|call| match call.method {
-        _ if is_successful(call) => Some((Work::of(call), call.ended_micros)),
+        _ if is_successful(call) => Some((call, call.ended_micros)),
         // A cut delivers its events when it ends.
-        Method::WatchEvents => Some((Work::of(call), run.undisturbed_since())),
+        Method::WatchEvents => Some((call, run.undisturbed_since())),
         _ => None,
     })
 }
 
 impl Broken {
-    fn is_redone(&self, run: &RunRecord) -> bool {
-        done(run).any(|(work, micros)| work == self.work && micros > self.micros)
+    fn new(work: Work, text: String, micros: u64) -> Broken {
+        Broken { work, text, since_micros: micros, micros, retries: 0, has_remedy: false }
     }
+
+    fn repetition<'r>(&self, run: &'r RunRecord) -> Option<(&'r CallRecord, u64)> {
+        done(run).find(|(call, micros)| *micros > self.micros && Work::of(call) == self.work)
+    }
+}
+
+/// Returns true if the program has kept repeating a call that needs a new lease, token or node.
+pub fn retries_in_vain(run: &RunRecord) -> bool {
+    let is_hopeless = |part: &Broken| part.has_remedy && part.retries >= MANY_RETRIES;
+    broken(run).iter().any(|part| is_hopeless(part) && part.repetition(run).is_none())
 }
 
 /// Returns the time after the test's failure at which the program has redone what was broken. An
@@ -83,22 +125,32 @@ pub fn time(run: &RunRecord, failure_micros: u64) -> Option<u64> {
     // Work that went on while the test was waiting in vain is no recovery.
     let halfway = run.first_hit()?.midpoint(failure_micros);
     let ongoing = done(run).filter(|(_, micros)| (halfway..=failure_micros).contains(micros));
-    let ongoing = Vec::from_iter(ongoing.map(|(work, _)| work));
-    let is_needed = |work: &Work| broken.is_empty() || broken.iter().any(|part| part.work == *work);
-    let mut later = done(run).filter(|(_, micros)| *micros > failure_micros);
-    let (_, micros) = later.find(|(work, _)| is_needed(work) && !ongoing.contains(work))?;
-    broken.iter().all(|part| part.is_redone(run)).then_some(micros)
+    let ongoing = Vec::from_iter(ongoing.map(|(call, _)| Work::of(call)));
+    let is_needed = |work: Work| {
+        (broken.is_empty() || broken.iter().any(|part| part.work == work))
+            && !ongoing.contains(&work)
+    };
+    let (_, micros) =
+        done(run).find(|(call, micros)| *micros > failure_micros && is_needed(Work::of(call)))?;
+    broken.iter().all(|part| part.repetition(run).is_some()).then_some(micros)
 }
 
 /// Describes what a fault has broken, and what the program did about it.
 pub fn describe(run: &RunRecord) -> Option<String> {
     let broken = broken(run);
-    let Some(left) = broken.iter().find(|part| !part.is_redone(run)) else {
-        return Some(format!(
-            "{}; the test failed although the program did that again",
-            broken.first()?.text
-        ));
+    let part = broken.iter().find(|part| part.repetition(run).is_none()).or(broken.first())?;
+    let until = |micros: u64| {
+        short_duration(Duration::from_micros(micros.saturating_sub(part.since_micros)))
     };
-    let time = run.lasted.saturating_sub(run.offset(left.micros)).as_secs_f64();
-    Some(format!("{}, and the program did not redo that in {time:.1}s", left.text))
+    let reaction = match part.repetition(run) {
+        Some((retry, _)) if retry.has_comparison_held == Some(false) => {
+            "the comparison of its retry failed".to_owned()
+        }
+        Some((_, micros)) => format!("a new attempt succeeded {} later", until(micros)),
+        None if part.retries > 1 => {
+            format!("so did {} retries in {}", part.retries, until(part.micros))
+        }
+        None => format!("no new attempt succeeded in {}", until(run.ended_micros())),
+    };
+    Some(format!("{}, and {reaction}", part.text))
 }

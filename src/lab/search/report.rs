@@ -87,7 +87,7 @@ fn lanes(run: &RunRecord, calls: &[Entry<'_>]) -> String {
         lane(&fault.what, marks.collect())
     });
     let clients = run.clients.iter().map(|name| {
-        let calls = calls.iter().filter(|call| call.client == name);
+        let calls = calls.iter().filter(|entry| entry.call.client == *name);
         lane(name, calls.map(|it| (it.kind, x(it.began_micros), x(it.ended_micros))).collect())
     });
     faults.chain(clients).collect()

@@ -2,12 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use serde::Serialize;
+
 use crate::accepted::Observed;
 use crate::assessment::{Assessment, Skip};
 use crate::causes::{Cause, Group, Groups};
-use crate::classification::FailureKind;
 use crate::options::SearchOptions;
 use crate::planner::Coverage;
+use crate::questions::FailureKind;
 use crate::record::{Ending, Outcome, RunRecord};
 use crate::runner::{RunName, RunRequest};
 use crate::shown_run::ShownRun;
@@ -92,20 +94,13 @@ pub struct CaseResult {
     pub counts: Counts,
 }
 
-/// State of a search whose time has ended before each test had its first faults.
-#[derive(Clone, Copy)]
-pub struct TimeUp {
-    pub unfinished: usize,
-    /// Number of tests that may make calls.
+/// First round that some tests have not finished, with an estimate of all that it needs.
+#[derive(Clone, Copy, Serialize)]
+pub struct UnfinishedRound {
     pub tests: usize,
-    /// Average share of their first faults that they have had.
-    pub progress: f64,
-}
-
-impl TimeUp {
-    pub fn has_tested_almost_nothing(self) -> bool {
-        self.progress < 0.1
-    }
+    /// Number of runs with faults.
+    pub runs: u32,
+    pub minutes: u64,
 }
 
 /// Results of the runs so far. They stay valid if the search ends early.
@@ -127,9 +122,7 @@ pub struct Results<'o> {
     pub has_connected: bool,
     /// True if a failure has ended the search before its time.
     pub has_stopped_early: bool,
-    pub time_up: Option<TimeUp>,
-    /// Number of listings that the time did not allow to finish.
-    pub unlisted: usize,
+    pub unfinished_round: Option<UnfinishedRound>,
     /// `None` while further runs can change it.
     conclusion: Option<Conclusion>,
 }
@@ -151,8 +144,7 @@ impl<'o> Results<'o> {
             coverage: None,
             has_connected: false,
             has_stopped_early: false,
-            time_up: None,
-            unlisted: 0,
+            unfinished_round: None,
             conclusion: None,
         }
     }
@@ -190,7 +182,7 @@ impl<'o> Results<'o> {
     fn is_tested(&self) -> bool {
         self.counts.has_met_a_fault()
             && self.untested_files().is_empty()
-            && !self.time_up.is_some_and(TimeUp::has_tested_almost_nothing)
+            && self.unfinished_round.is_none()
     }
 
     /// Returns the given scenarios that have tested nothing. Some planned faults are bound to miss,

@@ -333,6 +333,8 @@ impl Load for ApplicationLoad<'_> {
         let Some(command) = &self.command else { return Ok(()) };
         let has_service_exited = || !self.record.borrow().service_exits.is_empty();
         let hook = self.application.hook.as_ref();
+        // pytest lists its tests without running any.
+        let expects_calls = !self.has_faults && (hook.is_none() || self.request.test.is_some());
         let mut is_held = false;
         let exit_code = tokio::select! {
             ended = timeout(self.request.timeout, command.ended()) => ended.ok().transpose()?,
@@ -344,7 +346,7 @@ impl Load for ApplicationLoad<'_> {
             () = self.link.changes.wait_for(has_service_exited), if !self.has_faults => Some(1),
             failed = self.pause_clients(command) => match failed? {},
             never = self.note_client_processes(command), if !self.has_faults => match never {},
-            never = self.report_silence(), if !self.has_faults => match never {},
+            never = self.report_silence(), if expects_calls => match never {},
         };
         self.record.borrow_mut().exit_code = exit_code;
         self.record.borrow_mut().lasted = self.began.elapsed();
@@ -367,7 +369,8 @@ impl Load for ApplicationLoad<'_> {
             let ended = timeout(self.usual_time() + EXIT_TIME, command.ended()).await;
             self.record.borrow_mut().exit_code = ended.ok().transpose()?.or(exit_code);
         }
-        if exit_code != Some(0) && self.application.uses_kubernetes {
+        if exit_code != Some(0) && self.application.uses_kubernetes && !self.request.hold.is_zero()
+        {
             silence::observe(self.supervisor, &calls_file(self.directory), &self.record).await;
         }
         Ok(())
@@ -414,12 +417,11 @@ impl Load for ApplicationLoad<'_> {
         if lines.len() as u64 >= MAX_RECORDING_BYTES {
             record.omissions.push("the calls after the recording was full".to_owned());
         }
-        record.calls = parse_calls(&lines).filter(self.application.call_filter()).collect();
-        let RunRecord { kubernetes, calls, clients, .. } = &mut *record;
-        if let Some(kubernetes) = kubernetes {
-            kubernetes.store_calls = calls.extract_if(.., |it| !it.is_to_api_server()).collect();
-            *clients =
-                Vec::from_iter(BTreeSet::from_iter(calls.iter().map(|it| it.client.clone())));
+        record.calls = parse_calls(&lines).collect();
+        if self.application.uses_kubernetes {
+            record.calls.retain(CallRecord::is_to_api_server);
+            let clients = BTreeSet::from_iter(record.calls.iter().map(|call| call.client.clone()));
+            record.clients = Vec::from_iter(clients);
         }
         Ok(named.client_faults)
     }

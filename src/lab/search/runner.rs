@@ -9,9 +9,8 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
 use crate::assessment::{Assessment, Skip};
-use crate::classification::FailureKind;
 use crate::findings::EndState;
-use crate::questions::Advice;
+use crate::questions::{Advice, Excuses, FailureKind};
 use crate::record::RunRecord;
 use crate::scenarios::InvalidScenario;
 use kvraft_scenario::Scenario;
@@ -38,10 +37,11 @@ pub struct RunRequest {
     pub scenario: Scenario,
     /// Time after which the run counts as hung.
     pub timeout: Duration,
-    /// Time for which a test is held at its first failure.
+    /// Time for which a test is held at its first failure. With zero, no service gets time either.
     pub hold: Duration,
     /// The first run of the test, if this one has faults.
     pub reference: Option<Rc<RunRecord>>,
+    pub excuses: Excuses,
     /// Time at which the search stops the run. It may change.
     pub limit: Rc<Cell<Option<Instant>>>,
     /// A run that only waits gives this up, so that the next one can begin.
@@ -108,8 +108,6 @@ pub enum Progress<'a> {
         failure: Option<FailureKind>,
         assessment: &'a Assessment,
     },
-    /// The last run has failed, and is examined when the search ends.
-    Postponed,
     /// The test of the last run gets no further run.
     Skipped(Skip),
 }

@@ -1,9 +1,8 @@
 //! The search: its cases, and the share of the time that each of them gets.
 //!
 //! A suite may have more tests than there is time for. So its tests take turns, in an order that
-//! the seed decides, and go through the [stages](crate::order::Stage) together. After the first
-//! stage, a test gets runs in proportion to its calls. With `--keep-going`, it retires at its first
-//! bug.
+//! the seed decides, and go through the [rounds](crate::order) together. With `--keep-going`, a
+//! test retires at its first bug.
 
 mod examination;
 mod jobs;
@@ -19,13 +18,12 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::assessment::{Assessment, Skip};
-use crate::case::{Case, FAULT_ALLOWANCE, Given};
-use crate::classification::FailureKind;
+use crate::case::{Case, FAULT_ALLOWANCE, Given, HOLD};
+use crate::order::Round;
 use crate::plan::Plan;
-use crate::planner::Coverage;
-use crate::questions::Advice;
+use crate::planner::{Coverage, Planner};
 use crate::record::{Outcome, RunRecord};
-use crate::results::{CaseResult, Conclusion, Counts, Results, TimeUp};
+use crate::results::{CaseResult, Conclusion, Counts, Results, UnfinishedRound};
 use crate::runner::{Progress, RunName, RunRequest, Runner};
 use crate::scenarios::{InvalidScenario, with_steps};
 use crate::shown_run::ShownRun;
@@ -48,7 +46,8 @@ pub async fn search<R: Runner>(
     let options = results.options;
     let is_bounded = options.runs.is_some() || options.has_given_faults;
     let time = options.time.or((!is_bounded).then_some(DEFAULT_TIME));
-    let after = |time: Option<Duration>| Instant::now().checked_add(time?);
+    let began = Instant::now();
+    let after = |time: Option<Duration>| began.checked_add(time?);
     let mut search = Search {
         jobs: Jobs::new(runner, options),
         show,
@@ -58,16 +57,14 @@ pub async fn search<R: Runner>(
         limit: Rc::new(Cell::new(after(options.time))),
         runs: 0,
         listed: BTreeSet::new(),
-        postponed: Vec::new(),
     };
-    let searched = search.run(given, after(time.map(|time| time / 2))).await;
+    let searched = search.run(given).await;
     // Even after an error, the other runs must end, and remove their clusters.
     search.stop_runs().await;
-    let given_up = search.give_up_postponed();
-    search.note_time_up();
+    search.results.unfinished_round = search.unfinished_round(began.elapsed());
     match searched {
         Err(Halt::Error(error)) => Err(error),
-        Ok(()) | Err(Halt::TimeUp) => given_up,
+        Ok(()) | Err(Halt::TimeUp) => Ok(()),
     }
 }
 
@@ -99,12 +96,7 @@ struct Search<'a, 'o, R: Runner> {
     runs: u32,
     /// All tests of the suite, including those that have subtests.
     listed: BTreeSet<TestId>,
-    /// Failures that are examined when the search ends.
-    postponed: Vec<Unexamined>,
 }
-
-/// Position of a case, and its run.
-type Unexamined = (usize, RunRequest, RunRecord);
 
 /// Next step of the search after a run.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -116,8 +108,13 @@ enum Next {
     Abandon,
 }
 
+/// A run without a plan is that of a given scenario.
+fn is_of_first_round(plan: Option<&Plan>) -> bool {
+    plan.is_none_or(|plan| plan.round == Round::First)
+}
+
 impl<'a, R: Runner> Search<'a, '_, R> {
-    fn add_case(&mut self, given: (usize, &'a Given), test: Option<TestId>) {
+    fn add_case(&mut self, given: (usize, &'a Given), test: Option<TestId>) -> &mut Case<'a> {
         let options = self.results.options;
         self.results.cases.push(CaseResult {
             test: test.as_ref().map(TestId::to_string),
@@ -125,29 +122,24 @@ impl<'a, R: Runner> Search<'a, '_, R> {
             skip: None,
             counts: Counts::default(),
         });
-        self.cases.push(Case::new(given, test, options, self.limit.clone()));
+        self.cases.push_mut(Case::new(given, test, options, self.limit.clone()))
     }
 
-    /// Go's packages list their tests only until `halfway`, because that runs them.
-    async fn run(&mut self, given: &'a [Given], halfway: Option<Instant>) -> Step<(), R> {
+    async fn run(&mut self, given: &'a [Given]) -> Step<(), R> {
         if !self.results.options.runs_single_tests {
-            given.iter().enumerate().for_each(|given| self.add_case(given, None));
-        } else if let Some(tests) = self.list_tests(&given[0], halfway).await? {
+            for given in given.iter().enumerate() {
+                self.add_case(given, None);
+            }
+        } else if let Some(tests) = self.list_tests(&given[0]).await? {
             given.iter().enumerate().for_each(|given| self.add_tests(given, &tests));
         } else {
             return Ok(());
         }
         let mut next = Next::Continue;
-        while next == Next::Continue {
-            next = if let Some(ended) = self.run_plans().await? {
-                self.take(ended).await?
-            } else if !self.postponed.is_empty() {
-                // If the failure is unconfirmed, the plans get the rest of the time.
-                let (index, request, run) = self.postponed.remove(0);
-                self.examine(index, request, run).await?
-            } else {
-                break;
-            };
+        while next == Next::Continue
+            && let Some(ended) = self.run_plans().await?
+        {
+            next = self.take(ended).await?;
         }
         self.results.has_stopped_early = next == Next::Stop && self.next_case().is_some();
         if next == Next::Abandon {
@@ -164,17 +156,24 @@ impl<'a, R: Runner> Search<'a, '_, R> {
         self.limit.set(limit);
     }
 
-    /// Notes which tests lack their first faults, if the time has ended the search.
-    fn note_time_up(&mut self) {
-        let is_late = self.deadline.is_some_and(|deadline| Instant::now() >= deadline);
-        let cases = self.cases.iter().zip(&self.results.cases);
-        let open = cases.filter(|(_, result)| result.skip.is_none());
-        let shares = Vec::from_iter(open.map(|(case, _)| case.progress()));
-        let unfinished = shares.iter().filter(|share| **share < 1.0).count();
-        if (is_late && unfinished > 0) || self.results.unlisted > 0 {
-            let progress = shares.iter().sum::<f64>() / shares.len().max(1) as f64;
-            self.results.time_up = Some(TimeUp { unfinished, tests: shares.len(), progress });
+    /// Returns `None` if each test has finished its first round.
+    fn unfinished_round(&self, elapsed: Duration) -> Option<UnfinishedRound> {
+        let is_new = |case: &&Case<'_>| case.baseline.is_none() && !case.is_finished;
+        let (new, known): (Vec<_>, Vec<_>) = self.cases.iter().partition(is_new);
+        let tests = new.len() + known.iter().filter(|case| case.first_runs_left() > 0).count();
+        if tests == 0 && !self.cases.is_empty() {
+            return None;
         }
+        let judged: u32 = known.iter().map(|case| case.first_runs_judged).sum();
+        let left: u32 = known.iter().map(|case| case.first_runs_left()).sum();
+        // A test that has not run yet is taken for an average one.
+        let all = self.cases.len().max(1) as u32;
+        let runs = ((judged + left).max(1) * all).div_ceil(known.len().max(1) as u32);
+        // Each test also has a run without faults.
+        let share = f64::from(judged + known.len().max(1) as u32) / f64::from(runs + all);
+        // The last run may be held, and a busy machine may be slower next time.
+        let seconds = (elapsed.div_f64(share).mul_f64(1.25) + HOLD).as_secs();
+        Some(UnfinishedRound { tests, runs, minutes: seconds.div_ceil(60) })
     }
 
     fn conclusion(&self) -> Conclusion {
@@ -210,12 +209,7 @@ impl<'a, R: Runner> Search<'a, '_, R> {
     }
 
     fn has_time(&self) -> bool {
-        // A postponed failure needs a run without faults and a repetition before the limit.
-        let reserve = match self.postponed.first() {
-            Some((_, _, run)) if self.limit.get().is_some() => run.lasted * 2,
-            _ => Duration::ZERO,
-        };
-        self.deadline.is_none_or(|deadline| Instant::now() + reserve < deadline)
+        self.deadline.is_none_or(|deadline| Instant::now() < deadline)
             && self.results.options.runs.is_none_or(|limit| self.runs < limit)
     }
 
@@ -228,7 +222,7 @@ impl<'a, R: Runner> Search<'a, '_, R> {
             _ if case.is_finished || case.is_retired => false,
             None => case.running == 0,
             Some(_) if case.runs > 0 && !has_spare_run => false,
-            Some(_) => case.remaining() > 0 || limit.is_some(),
+            Some(_) => limit.is_some() || !case.rounds().is_empty(),
         };
         // Most packages of a large suite make no call at all.
         let mut without_calls = BTreeMap::<_, u32>::new();
@@ -237,26 +231,21 @@ impl<'a, R: Runner> Search<'a, '_, R> {
                 u32::from(result.skip == Some(Skip::NoCall));
         }
         let position = |(_, case): &(usize, &Case<'_>)| {
-            let (stage, runs) = case.position();
-            let is_exhausted = case.baseline.is_some() && case.remaining() == 0;
+            let round = case.rounds().into_iter().min();
             let is_new = case.baseline.is_none();
-            (is_exhausted, stage, case.running, runs, is_new, without_calls[&case.class()])
+            let turn = if is_new { without_calls[&case.class()] } else { case.runs };
+            (round.is_none(), round, case.running, turn, is_new)
         };
         self.cases.iter().enumerate().filter(can_run).min_by_key(position).map(|(index, _)| index)
     }
 
     fn next_run(&mut self, index: usize) -> Result<(RunRequest, Option<Plan>), InvalidScenario> {
         let options = self.results.options;
-        let planned = || self.runs + self.cases.iter().map(Case::remaining).sum::<u32>();
+        let planned = || self.runs + self.cases.iter().flat_map(Case::rounds).count() as u32;
         let is_known = options.has_given_faults || !options.runs_single_tests;
         let total = options.runs.or(is_known.then(planned));
         let case = &mut self.cases[index];
-        let plan = case.planner.as_mut().and_then(|planner| {
-            if planner.remaining() == 0 {
-                planner.refill();
-            }
-            planner.take_next()
-        });
+        let plan = case.planner.as_mut().and_then(Planner::take_next);
         let mut scenario = match &plan {
             Some(plan) => with_steps(&case.scenario, plan.steps())?,
             None => case.scenario.clone(),
@@ -266,6 +255,7 @@ impl<'a, R: Runner> Search<'a, '_, R> {
         }
         self.runs += 1;
         case.runs += 1;
+        case.first_runs_begun += u32::from(is_of_first_round(plan.as_ref()));
         let mut request = case.request(RunName::WithFaults { number: self.runs, total }, scenario);
         if let (Some(plan), Some(_), None) = (&plan, &request.test, options.timeout) {
             // A correct program may back off after each error.
@@ -274,10 +264,13 @@ impl<'a, R: Runner> Search<'a, '_, R> {
         Ok((request, plan))
     }
 
-    /// Learns from a run, and examines it now or later.
+    /// Learns from a run, and examines it.
     async fn take(&mut self, ended: Ended<R>) -> Step<Next, R> {
         let Ended { index, plan, request, run, was_accompanied } = ended;
         self.cases[index].running -= 1;
+        if self.cases[index].is_retired {
+            return run.map(|_| Next::Continue).map_err(Halt::Error);
+        }
         let run = self.jobs.repeat_if_disturbed(&request, run?, was_accompanied).await?;
         self.results.has_connected |= !run.clients.is_empty();
         if run.is_cut {
@@ -291,28 +284,16 @@ impl<'a, R: Runner> Search<'a, '_, R> {
         if request.name == RunName::Reference {
             return Ok(self.take_reference(index, request, run)?);
         }
-        let options = self.results.options;
-        if self.cases[index].advice(&run, options) == Some(Advice::MissingKeepalive) {
-            // All tests use the same client.
-            let planners = self.cases.iter_mut().filter_map(|case| case.planner.as_mut());
-            planners.for_each(|planner| planner.postponed.extend(["half-open"]));
-        }
-        let case = &mut self.cases[index];
-        let is_serious = plan.is_some() && case.classify(&run) > Some(FailureKind::GaveUp);
-        let is_slow = is_serious && case.is_slow(&run);
-        if let Some((planner, plan)) = case.planner.as_mut().zip(plan) {
-            planner.postponed.extend(is_slow.then(|| plan.kind().name()));
+        let is_first = is_of_first_round(plan.as_ref());
+        if let Some((planner, plan)) = self.cases[index].planner.as_mut().zip(plan) {
             planner.learn(plan, &run);
             let planners = self.cases.iter().filter_map(|case| case.planner.as_ref());
             self.results.coverage = Some(Coverage::of(planners));
         }
         self.show_ended(index, &request, &run)?;
-        if !is_slow {
-            return self.examine(index, request, run).await;
-        }
-        self.postponed.push((index, request, run));
-        (self.show)(Progress::Postponed)?;
-        Ok(Next::Continue)
+        let next = self.examine(index, request, run).await?;
+        self.cases[index].first_runs_judged += u32::from(is_first);
+        Ok(next)
     }
 
     fn show_ended(
@@ -323,7 +304,7 @@ impl<'a, R: Runner> Search<'a, '_, R> {
     ) -> Result<(), R::Error> {
         let case = &self.cases[index];
         let failure = if request.scenario.steps.is_empty() { None } else { case.classify(run) };
-        let advice = case.advice(run, self.results.options);
+        let advice = case.advice(run);
         (self.show)(Progress::Ended { request, run, failure, advice })
     }
 
@@ -333,6 +314,9 @@ impl<'a, R: Runner> Search<'a, '_, R> {
         request: RunRequest,
         run: RunRecord,
     ) -> Result<Next, R::Error> {
+        if self.split_into_subtests(index, &run) {
+            return Ok(Next::Continue);
+        }
         self.show_without_faults(&request, &run)?;
         if run.outcome() != Outcome::Passed {
             return self.take_failure_without_faults(index, request, run);
@@ -340,7 +324,7 @@ impl<'a, R: Runner> Search<'a, '_, R> {
         self.excuse_subtests(index);
         let case = &mut self.cases[index];
         case.begin(&run, self.results.options);
-        let has_plans = case.planner.as_ref().is_some_and(|planner| planner.remaining() > 0);
+        let has_plans = case.planner.as_ref().is_some_and(|planner| planner.rounds().count() > 0);
         let has_faults = has_plans || !case.scenario.steps.is_empty();
         self.show_in_report(request, run);
         if has_faults {
@@ -382,7 +366,7 @@ impl<'a, R: Runner> Search<'a, '_, R> {
         let parent = test.iter().flat_map(TestId::parents).find(|it| self.listed.contains(it));
         let is_added = |it: &Case<'_>| it.test == parent && it.position_of_given == *position;
         if parent.is_some() && given.scenario.test.is_none() && !self.cases.iter().any(is_added) {
-            self.add_case((*position, *given), parent);
+            self.add_case((*position, *given), parent).is_whole = true;
         }
     }
 

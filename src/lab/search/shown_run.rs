@@ -4,10 +4,9 @@ use serde::Serialize;
 
 use crate::accepted::{AcceptedFailures, Observed};
 use crate::causes::{Cause, Group};
-use crate::classification::{FailureKind, crash};
 use crate::complaint::complaints;
-use crate::findings::{self, Finding};
-use crate::questions::Advice;
+use crate::findings::{self, Finding, FindingKind};
+use crate::questions::{Advice, FailureKind};
 use crate::record::RunRecord;
 use crate::recovery;
 use crate::runner::RunName;
@@ -16,8 +15,7 @@ use crate::timeline;
 use kvraft_scenario::Scenario;
 use kvraft_scenario::action::StepAction;
 
-/// Numbers of the calls and of the lines of output that explain a failure.
-const SHOWN_CALLS: usize = 6;
+/// Number of the lines of output that explain a failure.
 pub const SHOWN_LINES: usize = 10;
 
 #[derive(Clone, Copy, Default, Serialize)]
@@ -59,6 +57,12 @@ impl ShownRun {
         })
     }
 
+    /// Returns false if the run has shown that more time does not help. A hold has shown that, but
+    /// the wait for a silent service may have been too short to tell.
+    pub(crate) fn may_recover(&self) -> bool {
+        self.run.kubernetes.is_some() && !self.findings.iter().any(|finding| finding.suspicious)
+    }
+
     /// Returns a value that is greater for a run that deserves the report more.
     pub(crate) fn interest(&self) -> (Option<FailureKind>, bool) {
         (self.failure, self.findings.iter().any(|finding| finding.suspicious))
@@ -66,21 +70,28 @@ impl ShownRun {
 
     /// Returns `None` if the command has not failed.
     pub fn cause(&self) -> Option<Cause> {
-        Some(match (self.failure?, findings::cause(&self.findings)) {
-            (FailureKind::GaveUp, _) => Cause::GaveUp,
+        let failure = self.failure?;
+        let observed =
+            if self.run.kubernetes.is_none() { recovery::describe(&self.run) } else { None };
+        Some(match findings::cause(&self.findings) {
+            _ if failure == FailureKind::GaveUp => Cause::GaveUp,
             _ if let Some(advice) = self.advice => Cause::Advice(advice),
-            _ if let Some(report) = crash(&self.run) => Cause::Crash(report.to_owned()),
-            (_, Some(finding)) => Cause::Finding(finding.clone()),
-            (failure, None) => {
+            _ if let Some(report) = &self.run.first_failure.crash => Cause::Crash(report.clone()),
+            // The program's reaction to a lost lease says more than the loss.
+            Some(finding) if finding.kind != FindingKind::LeaseLost || observed.is_none() => {
+                Cause::Finding(finding.clone())
+            }
+            _ => {
                 let words = self.scenario.steps.first()?.text.split(' ').take(2);
-                let observed = self.run.kubernetes.is_none().then(|| recovery::describe(&self.run));
-                Cause::Unknown {
-                    failure,
-                    fault: Vec::from_iter(words).join(" "),
-                    observed: observed.flatten(),
-                }
+                Cause::Unknown { failure, fault: Vec::from_iter(words).join(" "), observed }
             }
         })
+    }
+
+    /// Returns the run's failure as a group, or else its most suspicious finding.
+    pub fn bug(&self) -> Option<Group> {
+        let finding = || findings::cause(&self.findings).cloned().map(Cause::Finding);
+        Some(self.group(self.cause().or_else(finding)?))
     }
 
     /// Returns the test that has run alone, or else the first one that has failed.
@@ -104,28 +115,12 @@ impl ShownRun {
         AcceptedFailures::text_for(&self.observed(), &self.repeated_headlines)
     }
 
-    /// Returns a line for each of the calls around the first one that a fault has met.
-    pub fn calls_at_the_fault(&self) -> Vec<String> {
-        let Some(hit) = self.run.first_hit() else { return Vec::new() };
-        let mut entries = timeline::entries(&self.run);
-        entries.sort_by_key(|entry| entry.ended_micros);
-        let first = entries.partition_point(|entry| entry.ended_micros < hit).saturating_sub(1);
-        let line = |entry: &timeline::Entry<'_>| {
-            format!("{:.2}s {}", self.run.offset(entry.ended_micros).as_secs_f64(), entry.text)
-        };
-        entries[first..].iter().take(SHOWN_CALLS).map(line).collect()
-    }
-
-    /// Returns the first complaint of a Go test, which may have logged much more since then.
-    pub fn first_complaint(&self) -> Option<String> {
-        self.run.first_failure.place.is_some().then(|| complaints(&self.run).remove(0).headline)
-    }
-
     /// Returns a group with only this run.
     pub fn group(&self, cause: Cause) -> Group {
         let has_message = self.failure.is_some_and(|kind| kind != FailureKind::Hang)
             && !matches!(cause, Cause::ServiceExit { .. });
         let complaint = has_message.then(|| complaints(&self.run).remove(0));
+        let found = if let Cause::Finding(finding) = &cause { Some(finding.micros) } else { None };
         Group {
             cause,
             runs: 1,
@@ -133,7 +128,7 @@ impl ShownRun {
             test: self.test(),
             file: self.file.clone(),
             message: complaint.map(|it| it.headline).filter(|line| !line.is_empty()),
-            calls: self.calls_at_the_fault(),
+            calls: timeline::decisive_calls(&self.run, found),
             output: self.run.last_lines(None, SHOWN_LINES),
             remark: None,
             scenario: self.scenario.clone(),

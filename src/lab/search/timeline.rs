@@ -1,14 +1,17 @@
 //! Entries of a report's timeline: the calls of clients, or the requests to an API server.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::kubernetes::record::KubernetesRecord;
+use crate::failed_calls::FailedCall;
+use crate::findings::lost_keys;
 use crate::kubernetes::request;
-use crate::kubernetes::resource::Resource;
 use crate::record::RunRecord;
 use kvraft_chaos::client::Method;
 use kvraft_control::call_record::CallRecord;
 use kvraft_text::units::short_duration;
+
+const DECISIVE_CALLS: usize = 3;
 
 /// Later kinds are drawn on top of earlier ones.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -22,7 +25,7 @@ pub enum EntryKind {
 kvraft_text::impl_words!(EntryKind: Read = "read", Write = "write", Fail = "fail", Fault = "fault");
 
 pub struct Entry<'r> {
-    pub client: &'r str,
+    pub call: &'r CallRecord,
     pub began_micros: u64,
     pub ended_micros: u64,
     pub kind: EntryKind,
@@ -30,10 +33,45 @@ pub struct Entry<'r> {
 }
 
 pub fn entries(run: &RunRecord) -> Vec<Entry<'_>> {
-    match &run.kubernetes {
-        Some(kubernetes) => of_controllers(run, kubernetes),
-        None => run.calls.iter().map(of_call).collect(),
-    }
+    run.calls.iter().map(if run.kubernetes.is_some() { of_request } else { of_call }).collect()
+}
+
+/// Returns a line for each of the few calls that explain a failure: the first one that a fault has
+/// met, the one of a finding at `found_micros`, and those with the same keys or a lost lease.
+pub fn decisive_calls(run: &RunRecord, found_micros: Option<u64>) -> Vec<String> {
+    let Some(hit) = run.first_hit() else { return Vec::new() };
+    let end = run.first_failure.micros.unwrap_or(u64::MAX);
+    let lost_lease = lost_keys(run).next().map(|(lease, _)| lease);
+    let mut entries = entries(run);
+    entries.retain(|&Entry { call, .. }| {
+        (hit..=end).contains(&call.ended_micros)
+            || (call.is_applied && Some(call.lease) == lost_lease)
+    });
+    let is_hit = |call: &&CallRecord| call.fault.is_some() || FailedCall::of(run, call).is_some();
+    let met = entries.iter().map(|entry| entry.call).find(is_hit);
+    // The record learns of a change shortly before or after the end of its call.
+    let found = found_micros.and_then(|micros| {
+        let calls = entries
+            .iter()
+            .map(|entry| entry.call)
+            .filter(|call| call.method != Method::WatchEvents);
+        calls.min_by_key(|call| call.ended_micros.abs_diff(micros))
+    });
+    let mut seen = BTreeSet::new();
+    entries.sort_by_cached_key(|&Entry { call, .. }| {
+        let is_decisive = [met, found].into_iter().flatten().any(|other| std::ptr::eq(other, call));
+        let outcome = (&call.error, call.is_lost, call.has_comparison_held, call.ttl);
+        let is_new = seen.insert((&call.client, &call.method, &call.keys, outcome));
+        let is_related =
+            met.is_some_and(|met| met.keys == call.keys) || Some(call.lease) == lost_lease;
+        (!is_decisive, !is_new, !is_related, call.ttl > 0)
+    });
+    entries.truncate(DECISIVE_CALLS);
+    entries.sort_by_key(|entry| entry.ended_micros);
+    let line = |entry: Entry<'_>| {
+        format!("{:.2}s {}", run.offset(entry.ended_micros).as_secs_f64(), entry.text)
+    };
+    entries.into_iter().map(line).collect()
 }
 
 fn of_call(call: &CallRecord) -> Entry<'_> {
@@ -43,29 +81,8 @@ fn of_call(call: &CallRecord) -> Entry<'_> {
         CallRecord { is_applied: true, .. } => EntryKind::Write,
         _ => EntryKind::Read,
     };
-    let CallRecord { client, began_micros, ended_micros, .. } = call;
-    let text = describe(call);
-    Entry { client, began_micros: *began_micros, ended_micros: *ended_micros, kind, text }
-}
-
-/// Returns the requests and events, and those events of the store that the server got late.
-fn of_controllers<'r>(run: &'r RunRecord, kubernetes: &'r KubernetesRecord) -> Vec<Entry<'r>> {
-    let mut entries: Vec<_> = run.calls.iter().map(of_request).collect();
-    for call in kubernetes
-        .store_calls
-        .iter()
-        .filter(|it| it.method == Method::WatchEvents && it.fault.is_some())
-    {
-        let Some(change) = run.changes.iter().find(|it| it.revision == call.revision) else {
-            continue;
-        };
-        let Some(resource) = Resource::of_key(&change.key) else { continue };
-        let late = short_duration(change.age_at(call.ended_micros));
-        let what = change.describe(&resource);
-        let text = format!("the watch of {resource} got {what} {late} late");
-        entries.push(Entry { text, ..of_call(call) });
-    }
-    entries
+    let CallRecord { began_micros, ended_micros, .. } = *call;
+    Entry { call, began_micros, ended_micros, kind, text: describe(call) }
 }
 
 fn of_request(call: &CallRecord) -> Entry<'_> {
@@ -106,7 +123,7 @@ fn of_request(call: &CallRecord) -> Entry<'_> {
 
 fn describe(call: &CallRecord) -> String {
     let CallRecord { client, method, node, revision, .. } = call;
-    let mut text = format!("{client}: {method} {}", call.keys.join(", "));
+    let mut text = format!("{client}: {method} {}", call.keys.join(", ")).trim_end().to_owned();
     if !call.range_end.is_empty() {
         text += "…";
     }
@@ -118,6 +135,7 @@ fn describe(call: &CallRecord) -> String {
     }
     let result = match &call.error {
         Some(error) => error.clone(),
+        None if call.is_applied && call.is_deletion => format!("deleted at revision {revision}"),
         None if call.ttl > 0 => format!("{} s to live", call.ttl),
         None if *method == Method::LeaseKeepAlive => "expired".to_owned(),
         None if *method == Method::Watch => format!("after revision {revision}"),
@@ -127,5 +145,10 @@ fn describe(call: &CallRecord) -> String {
     };
     let lost = if call.is_lost { ", response withheld" } else { "" };
     let took = Duration::from_micros(call.ended_micros.saturating_sub(call.began_micros));
-    format!("{text} → {result}{lost} (node {node}, {})", short_duration(took))
+    let comparison = match call.has_comparison_held {
+        Some(true) => "comparison held, ",
+        Some(false) => "comparison failed, ",
+        None => "",
+    };
+    format!("{text} → {comparison}{result}{lost} (node {node}, {})", short_duration(took))
 }

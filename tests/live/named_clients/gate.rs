@@ -46,13 +46,6 @@ fn write(home: &Home, name: &str, text: &str) {
     fs::write(home.path().join(name), text).unwrap();
 }
 
-/// Returns the lines under a label of the results, without the first one.
-fn printed_file(output: &str, label: &str) -> String {
-    let lines = output.lines().skip_while(|line| !line.starts_with(label)).skip(1);
-    let own = lines.take_while(|line| !line.starts_with(char::is_alphabetic));
-    own.map(|line| format!("{}\n", line.trim())).collect()
-}
-
 #[test]
 fn a_failure_of_one_test_is_found_saved_accepted_and_guarded() {
     let home = Home::new();
@@ -64,10 +57,13 @@ fn a_failure_of_one_test_is_found_saved_accepted_and_guarded() {
     assert!(found.contains("message: 2 leases") && found.contains("response withheld"), "{found}");
     assert!(!home.path().join("injected").exists());
     let saved = fs::read_dir(home.path().join("saved")).unwrap().next().unwrap().unwrap();
-    assert_eq!(fs::read_to_string(saved.path()).unwrap(), printed_file(&found, "saved:"));
+    let (_, results) = found.rsplit_once("\n\n").unwrap();
+    assert!(results.lines().count() <= 10 && results.contains("--scenario saved/"), "{found}");
 
-    let entry = printed_file(&found, "accept:");
-    write(&home, "known.toml", &entry);
+    let repeated = run_json(&home, 4, "--scenario saved --repeat 0", &suite);
+    let entry = repeated["bugs"][0]["accept"].as_str().unwrap();
+    assert!(fs::read_to_string(repeated["report"].as_str().unwrap()).unwrap().contains(entry));
+    write(&home, "known.toml", entry);
     let gate = "--scenario saved --repeat 0 --accept known.toml";
     assert!(run(&home, 2, gate, &suite).err.contains("needs a `reason`"));
     write(&home, "known.toml", &entry.replace(r#"reason = """#, "reason = 'issue 7'"));

@@ -7,7 +7,7 @@ use http::StatusCode;
 use super::request::ApiRequest;
 use crate::client::Connection;
 use crate::faults::Claim;
-use kvraft_chaos::client::Method;
+use kvraft_chaos::client::{Method, Verb};
 use kvraft_control::call_record::{CallRecord, recorded_text, unix_micros};
 
 /// Record that is written when it is dropped, so also when the client gives up.
@@ -24,6 +24,7 @@ impl OpenRecord {
             method,
             began_micros: unix_micros(),
             is_write: request.verb.is_write(),
+            is_deletion: matches!(request.verb, Verb::Delete | Verb::DeleteCollection),
             range_end: recorded_text(request.range_end().as_bytes()),
             ..CallRecord::default()
         };

@@ -29,138 +29,101 @@ const MAX_ACCEPTED_BYTES: u64 = 1 << 20;
 
 /// Run your own test under faults, and find those that make it fail
 ///
-/// Each run has a new cluster, which COMMAND finds through ETCDCTL_ENDPOINTS or KVRAFT_ENDPOINTS.
-/// The first run has no faults, and shows when each client connects, acquires, holds, watches and
-/// writes. Later runs try each fault in each of these phases, the most promising first. A
-/// failure counts if its fault has fired, the command still passes without faults, and the failure
-/// comes again. kvctl then saves the needed faults as a scenario.
-///
-/// With --pytest, --go or --each-test, each test is searched alone, and they share the time. With
-/// --pytest or --go, a test that fails without the injected error is held for up to 30s. If its
-/// program recovers meanwhile, kvctl only gives advice.
-///
-/// To tell several programs apart, start each as a --service, or with `kvctl env --client NAME`.
-///
-/// With --kubernetes, the programs use a real API server through KUBECONFIG. The faults then come
-/// between each service and the server: watches lag, go silent or miss events, and requests fail.
+/// Each run has a new cluster, which COMMAND finds through ETCDCTL_ENDPOINTS. The first round of
+/// faults loses the response to each write, ends the leases and compacts under each watch. See
+/// docs/chaos-test.md for the other faults, the verdicts and the JSON fields.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
   kvctl chaos test -- ./my-test.sh
   kvctl chaos test --service a=./worker --service b=./worker --time 5m -- ./check.sh
-  kvctl chaos test --runs 20 --faults lose-response,cut --junit junit.xml -- pytest
-  kvctl chaos test --pytest --allow-giving-up --accept known.toml -- pytest tests
+  kvctl chaos test --pytest --allow-giving-up --keep-going -- pytest tests
   kvctl chaos test --go --allow-giving-up --endpoint-variable ETCD_ADDR -- go test ./...
-  kvctl chaos test --each-test './run {results} {class}.{name}' -- ./run {results}
-  kvctl chaos test --engine etcd -- ./my-test.sh
-  kvctl chaos test --kubernetes --service operator=./operator -- pytest
   kvctl chaos test --scenario failure.toml -- ./my-test.sh
-  kvctl chaos test --pytest --scenario tests/faults -- pytest tests
 
-By default, the files go to .verify/… next to the clusters, which keeps the last five tests. The
-report shows the reduced failure, or else the first run with a finding, or else the last run.
-
-Exit codes: 0 passed; 4 the command failed or hung under faults; 1 it failed or hung without faults;
-5 nothing was tested, because it never connected, the faults never fired, the time was far too
-short, or the API server exited.
-
-JSON fields: schema_version, verdict (passed, failed, fails-without-faults, not-tested), summary,
-seed, runs (each: name, test, outcome: passed, failed, hung, never-connected or not-fired; failure,
-standing: confirmed, unconfirmed, accepted or allowed; exit_code, seconds, faults: what, fired),
-failure (wrong-result, hang or gave-up), test, cause, faults (of the saved scenario), reproduced
-(failures, runs), findings (of the report's run; each: kind, text, suspicious), failures, advice,
-accepted, unconfirmed, suspicious and service_exits (of all runs, grouped; each: kind, text, runs,
-faults, test, scenario, message, remark, calls, output), bugs (each: test, scenario, accept), tests
-(each: test, scenario, runs, met_a_fault, skipped: no-call, no-fault-applies, no-result,
-fails-without-faults, not-in-suite or needs-other-tests), coverage (phases: client, phase, resource
-with --kubernetes, planned, tried; untried_kinds), scenario, report, junit")]
+Exit codes: 0 every test passed the first round; 4 a bug; 1 a failure without faults; 5 undecided")]
 pub struct Test {
-    /// Run this shell command beside COMMAND, as the client NAME; can be repeated
-    #[arg(long = "service", value_name = "NAME=COMMAND", value_parser = parse_service,
+    /// Run a shell command beside COMMAND, as the client NAME
+    #[arg(long = "service", value_name = "NAME=CMD", value_parser = parse_service,
           help_heading = PROGRAM)]
     pub services: Vec<ServiceOption>,
 
-    /// Shell command to run first, before the services and without faults
-    #[arg(long, value_name = "COMMAND", help_heading = PROGRAM)]
+    /// Shell command to run before the services, without faults
+    #[arg(long, value_name = "CMD", help_heading = PROGRAM)]
     pub setup: Option<String>,
 
-    /// Shell command to run last, when the faults have ended and the services still run
-    #[arg(long, value_name = "COMMAND", help_heading = PROGRAM)]
+    /// Shell command to run last, while the services still run
+    #[arg(long, value_name = "CMD", help_heading = PROGRAM)]
     pub final_check: Option<String>,
 
-    /// Name of the client whose endpoints the command gets
+    /// Name of the command's client
     #[arg(long, default_value = "app", value_name = "NAME", value_parser = check_client_name,
           help_heading = PROGRAM)]
     pub client: String,
 
-    /// Fixed port of that client, or of the client NAME, for node 1; the other nodes count up
+    /// Fixed port of a client for node 1; the others count up
     #[arg(long = "client-port", value_name = "[NAME=]PORT", value_parser = parse_port,
           conflicts_with = "kubernetes", help_heading = PROGRAM)]
     pub client_ports: Vec<PortOption>,
 
-    /// Variable for the first endpoint, instead of ETCDCTL_ENDPOINTS; FORMAT may contain
-    /// {endpoint}, {endpoints}, {host} and {port}; can be repeated
-    #[arg(long = "endpoint-variable", value_name = "NAME[=FORMAT]", conflicts_with = "kubernetes",
+    /// Variable for the first endpoint, or NAME=FORMAT with {endpoint}, {endpoints}, {host}, {port}
+    #[arg(long = "endpoint-variable", value_name = "NAME", conflicts_with = "kubernetes",
           help_heading = PROGRAM)]
     pub endpoint_variables: Vec<EndpointVariable>,
 
-    /// Time after which a run counts as hung [default: 5m; in a search, 30s plus three times the
-    /// first run]
+    /// Time limit of a run [default: 30s plus three usual runs]
     #[arg(long, value_name = "TIME", value_parser = parse_positive_duration,
           help_heading = PROGRAM)]
     pub timeout: Option<Duration>,
 
-    /// Search each test of a suite alone; COMMAND is pytest, or a script that runs it
+    /// Search each test alone; COMMAND runs pytest
     #[arg(long, conflicts_with_all = ["each_test", "results"], help_heading = SUITE)]
     pub pytest: bool,
 
-    /// Search each test, subtest or Ginkgo spec alone; COMMAND is go test, or a script that runs it
+    /// Search each test, subtest or spec alone; COMMAND runs go test
     #[arg(long, conflicts_with_all = ["pytest", "each_test", "results"], help_heading = SUITE)]
     pub go: bool,
 
-    /// Make etcd's Go client use the run's cluster, even if the tests embed or start another server
+    /// Point etcd's Go client here, even if the tests start a server
     #[arg(long, requires = "go", conflicts_with_all = ["kubernetes", "tls"], help_heading = SUITE)]
     pub redirect_client: bool,
 
-    /// Search each test alone with this command, in which {name}, {class}, {file} and {pattern} (a
-    /// regular expression for the name) select the test
+    /// Command for one test, with {name}, {class}, {file} or {pattern}
     #[arg(long, value_name = "TEMPLATE", help_heading = SUITE)]
     pub each_test: Option<Template>,
 
-    /// File or directory with the runner's JUnit XML; or else put {results} into its arguments
+    /// The runner's JUnit XML, unless its arguments have {results}
     #[arg(long, value_name = "PATH", help_heading = SUITE)]
     pub results: Option<PathBuf>,
 
-    /// Time limit of the search, without the compilation [default: no new fault after 5m; none with
-    /// --runs or --scenario]
+    /// Time limit of the search [default: no new fault after 5m]
     #[arg(long, value_name = "TIME", value_parser = parse_positive_duration, help_heading = SEARCH)]
     pub time: Option<Duration>,
 
-    /// Number of runs with faults [default: one for each plan, or for each scenario]
+    /// Number of runs with faults, instead of the default time
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=100_000),
           help_heading = SEARCH)]
     pub runs: Option<u32>,
 
-    /// Number of runs at the same time; they must not share files or ports
+    /// Runs at the same time, which share no files or ports
     #[arg(short, long, default_value_t = 1, value_name = "N",
           value_parser = clap::value_parser!(u32).range(1..=64), help_heading = SEARCH)]
     pub jobs: u32,
 
-    /// Continue after a wrong result or a hang; in a suite, with the other tests
+    /// Continue after a bug; in a suite, with the other tests
     #[arg(long, help_heading = SEARCH)]
     pub keep_going: bool,
 
-    /// Take the faults and the number of nodes from this file, or from each file in this directory;
-    /// a scenario's time starts with the command
+    /// Take the faults from this file, or from each file in this directory
     #[arg(long, value_name = "PATH", conflicts_with_all = ["seed", "faults", "nodes"],
           help_heading = SEARCH)]
     pub scenario: Option<PathBuf>,
 
-    /// Seed that decides the order of equally promising plans [default: random]
+    /// Seed for the order of equal faults [default: random]
     #[arg(long, value_name = "N", help_heading = SEARCH)]
     pub seed: Option<u64>,
 
-    /// Kinds of faults to try; kill, pause and isolate hit the store's nodes [default: all]
+    /// Kinds of faults to try; kill, pause and isolate hit nodes
     #[arg(long, value_name = "KIND,…", value_delimiter = ',', value_parser = kind_parser(),
           help_heading = SEARCH)]
     pub faults: Vec<PlannedKind>,
@@ -173,11 +136,11 @@ pub struct Test {
     #[arg(long, help_heading = VERDICT)]
     pub allow_giving_up: bool,
 
-    /// Do not fail for the known failures in this file; a failure prints its entry
+    /// Allow the known failures in this file; the report has their entries
     #[arg(long, value_name = "FILE", help_heading = VERDICT)]
     pub accept: Option<PathBuf>,
 
-    /// Least number of runs that repeat a failure; with 0, a failure counts at once
+    /// Least number of runs that repeat a failure
     #[arg(long, default_value_t = 1, value_name = "N", help_heading = VERDICT)]
     pub repeat: u32,
 

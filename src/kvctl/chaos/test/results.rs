@@ -14,26 +14,25 @@ use crate::command_line::quote;
 use kvraft_cli::common::output_files::{self, FileKind};
 use kvraft_cli::failure::Failure;
 use kvraft_cli::output::{self, Format};
-use kvraft_scenario::Scenario;
 use kvraft_scenario::write::steps_to_toml;
 use kvraft_search::{
-    CaseResult, Cause, Conclusion, Counts, FailureKind, Finding, Group, Groups, Outcome, Report,
-    Results, RunName, SHOWN_LINES, ShownRun, Skip, Verdict,
+    CaseResult, Cause, Conclusion, Counts, Group, Groups, Outcome, Report, Results, RunName,
+    SHOWN_LINES, ShownRun, Skip, Verdict,
 };
-use kvraft_suite::go_summary;
 
-/// Number of the failed tests that are printed.
+/// Number of the failed tests whose messages are shown.
 const SHOWN_TESTS: usize = 3;
+
+/// Number of the groups of runs with the same label that are printed.
+const SHOWN_GROUPS: usize = 3;
 
 /// Label and text of something that a reader needs first.
 type Fact = (&'static str, String);
 
-/// Failure that fails the search, with all that a user needs to keep it.
-struct Bug<'a> {
-    scenario: &'a Scenario,
+/// Failure that fails the search, and the file with its scenario.
+struct Bug {
+    group: Group,
     file: PathBuf,
-    /// Entry for `--accept`.
-    entry: String,
 }
 
 /// Everything that the output and the files are made from.
@@ -49,228 +48,169 @@ impl Publication<'_> {
     /// Writes the files and prints the results.
     pub fn publish(&self, format: Format) -> Result<(), Failure> {
         let summary = wording::summary(self.results, self.early_end);
-        let facts = self.facts();
         let Counts { all, gave_up, not_fired, .. } = self.results.counts;
         let has_only_given_up = gave_up > 0 && gave_up + not_fired == all;
         let no_recovery = has_only_given_up.then(|| wording::NO_RECOVERY.to_owned());
         let warnings =
-            Vec::from_iter(no_recovery.into_iter().chain(wording::time_up(self.results)));
+            Vec::from_iter(no_recovery.into_iter().chain(wording::unfinished_round(self.results)));
         let whole = [std::slice::from_ref(&summary), &warnings].concat().join(" ");
-        let gaps = self.gaps();
         let bugs = self.save_bugs()?;
-        self.write_files(&whole, &[&facts[..], &gaps].concat())?;
+        self.write_files(&whole, &self.facts_for_report(&bugs))?;
         match format {
             Format::Json => output::json(&self.to_json(&whole, &bugs)),
             Format::Name => output::verbatim(self.results.verdict().as_str()),
             Format::Table => {
-                self.print(&summary, facts, &bugs, gaps)?;
+                self.print(&summary, &bugs)?;
                 warnings.iter().try_for_each(output::line)
             }
         }
     }
 
     /// Saves the scenario of each bug, beginning with that of the report.
-    fn save_bugs(&self) -> Result<Vec<Bug<'_>>, Failure> {
-        let Results { shown, .. } = self.results;
-        if self.results.verdict() != Verdict::Failed {
+    fn save_bugs(&self) -> Result<Vec<Bug>, Failure> {
+        let Results { shown, failures, options, .. } = self.results;
+        let (Verdict::Failed, Some(first)) = (self.results.verdict(), shown.bug()) else {
             return Ok(Vec::new());
-        }
-        let save = |scenario, file: PathBuf, entry| {
-            output_files::write(&file, FileKind::Scenario, &steps_to_toml(scenario))?;
-            Ok::<_, Failure>(Bug { scenario, file, entry })
         };
-        let mut bugs =
-            vec![save(&shown.scenario, self.files.scenario(&shown.scenario), shown.entry())?];
-        if self.test.keep_going || self.test.scenario.is_some() {
-            for group in self.results.failures.iter().filter(|group| self.is_further_bug(group)) {
-                let file = self.files.further_scenario(&group.scenario);
-                bugs.push(save(&group.scenario, file, group.entry.clone())?);
+        let save = |group: &Group, file: PathBuf| {
+            output_files::write(&file, FileKind::Scenario, &steps_to_toml(&group.scenario))?;
+            Ok::<_, Failure>(Bug { group: group.clone(), file })
+        };
+        let mut bugs = vec![save(&first, self.files.scenario(&first.scenario))?];
+        for group in failures.iter() {
+            let is_allowed = options.allows_giving_up && matches!(group.cause, Cause::GaveUp);
+            if (options.keep_going || options.has_given_faults)
+                && !is_allowed
+                && !first.is_like(group)
+            {
+                bugs.push(save(group, self.files.further_scenario(&group.scenario))?);
             }
         }
         Ok(bugs)
     }
 
-    fn is_allowed(&self, group: &Group) -> bool {
-        self.results.options.allows_giving_up && matches!(group.cause, Cause::GaveUp)
+    /// Returns the few lines with which a developer can begin to mend a bug.
+    fn facts_of(&self, Bug { group, file }: &Bug) -> Vec<Fact> {
+        let last_line = || Some(("output", group.output.last()?.as_str()));
+        let complaint = group.message.as_deref().map(|line| ("message", line)).or_else(last_line);
+        let mut facts = Vec::from_iter(group.test.clone().map(|test| ("test", test)));
+        facts.extend([("fault", group.faults.join("; ")), ("cause", wording::cause(&group.cause))]);
+        facts.push(("calls", group.calls.join("\n")));
+        facts.extend(complaint.map(|(label, line)| (label, wording::shortened(line))));
+        facts.push(("repeat", self.test.repeat_command(file.clone())));
+        facts
     }
 
-    /// Returns true if these failures fail the search, and are not those of the report.
-    fn is_further_bug(&self, group: &Group) -> bool {
-        let shown = &self.results.shown;
-        let of_report = shown.cause().map(|cause| shown.group(cause));
-        !self.is_allowed(group) && !of_report.is_some_and(|reported| reported.is_like(group))
-    }
-
-    /// Returns the groups of failures and of findings that the facts list, each with its label.
-    fn listed_groups(&self) -> Vec<(&'static str, &Group)> {
-        let Results { shown, failures, suspicious, accepted, unconfirmed, service_exits, .. } =
-            self.results;
-        let mut groups = Vec::new();
-        if failures.runs() > 1 {
-            let label = |group| if self.is_allowed(group) { "allowed" } else { "failure" };
-            groups.extend(failures.iter().map(|group| (label(group), group)));
-        }
-        groups.extend(self.results.advice.iter().map(|group| ("advice", group)));
-        if shown.failure.is_none() || self.test.keep_going {
-            groups.extend(suspicious.iter().map(|group| ("finding", group)));
-        }
-        groups.extend(service_exits.iter().map(|group| ("service", group)));
-        groups.extend(accepted.iter().map(|group| ("known", group)));
-        groups.extend(unconfirmed.iter().map(|group| ("unconfirmed", group)));
-        groups
-    }
-
-    fn facts(&self) -> Vec<Fact> {
-        let shown = &self.results.shown;
-        let verdict = self.results.verdict();
+    fn facts_for_report(&self, bugs: &[Bug]) -> Vec<Fact> {
         let mut facts = Vec::new();
+        for bug in bugs {
+            facts.extend(self.facts_of(bug));
+            let advice =
+                "# To go on despite this failure, add a reason and pass the file to --accept.";
+            facts.push(("accept", format!("{advice}\n{}", bug.group.entry)));
+        }
+        facts.extend(self.evidence());
+        facts.extend(self.results.failures.iter().map(|group| ("runs", wording::group(group))));
+        facts.extend(self.remarks(usize::MAX));
+        let untried = self.results.coverage.iter().map(|coverage| &coverage.untried_kinds);
+        facts.extend(untried.map(|kinds| ("untried", kinds.join(", "))));
+        facts.retain(|(_, text)| !text.is_empty());
+        facts
+    }
+
+    /// Returns what the shown run has written, if the verdict rests on that run.
+    fn evidence(&self) -> Vec<Fact> {
+        let shown = &self.results.shown;
         let is_about_one_run = match self.results.conclusion() {
             Conclusion::MostTestsFail { .. } => {
                 shown.faults().is_empty() && shown.run.outcome().is_failure()
             }
-            _ => verdict != Verdict::Passed,
+            Conclusion::NoFailure => self.results.counts.all == 0 && !self.results.has_connected,
+            _ => true,
         };
-        if is_about_one_run {
-            facts.extend(shown.scenario.test.clone().map(|test| ("test", test)));
-        }
-        if verdict == Verdict::Failed {
-            facts.extend(shown.file.clone().map(|file| ("from", file)));
-            facts.extend(shown.faults().into_iter().map(|fault| ("fault", fault)));
-        }
-        facts.extend(shown.cause().map(|cause| ("cause", wording::cause(&cause))));
-        if is_about_one_run {
-            facts.extend(self.evidence());
-        }
-        if let Some(EarlyEnd { failure, has_lost_server: true }) = self.early_end {
-            let log = failure.log.trim_end().to_owned();
-            facts.extend((!log.is_empty()).then_some(("server", log)));
-        }
-        for (label, group) in self.listed_groups() {
-            facts.push((label, wording::group(group)));
-            if label == "failure" && self.is_further_bug(group) {
-                facts.extend([
-                    ("calls", group.calls.join("\n")),
-                    ("output", group.output.join("\n")),
-                ]);
-            }
-        }
-        if shown.failure <= Some(FailureKind::GaveUp) || self.test.keep_going {
-            facts.extend(self.results.coverage.iter().flat_map(wording::coverage));
-        }
-        facts
-    }
-
-    /// Returns what the shown run has done and written.
-    fn evidence(&self) -> Vec<Fact> {
-        let shown = &self.results.shown;
         let mut facts = Vec::new();
-        if shown.failure.is_some() {
-            facts.push(("calls", shown.calls_at_the_fault().join("\n")));
+        if let Some(EarlyEnd { failure, has_lost_server: true }) = self.early_end {
+            facts.push(("server", failure.log.trim_end().to_owned()));
+        }
+        if !is_about_one_run {
+            return facts;
         }
         for (test, failure) in shown.run.failed_tests().take(SHOWN_TESTS) {
-            if shown.scenario.test.is_none() {
-                facts.push(("test", test.to_string()));
-            }
             let reason = Vec::from_iter(failure.reason().lines().take(SHOWN_LINES)).join("\n");
-            let summary = shown.first_complaint().or_else(|| go_summary(failure.reason()));
-            facts.push(("message", summary.unwrap_or(reason)));
+            facts.push(("failed", format!("{test}\n{reason}")));
         }
         let results_error = shown.run.results_error().filter(|_| shown.run.exit_code.is_some());
         facts.extend(results_error.map(|error| ("results", error.to_string())));
         let exited = shown.run.service_exits.first().map(|exit| exit.service.as_str());
         let exited = exited.filter(|_| self.results.verdict() == Verdict::FailsWithoutFaults);
         facts.push(("output", shown.run.last_lines(exited, SHOWN_LINES).join("\n")));
-        for service in shown.services_under_faults().filter(|_| shown.failure.is_some()) {
+        for service in shown.services_under_faults() {
             facts.push(("output", shown.run.last_lines(Some(service), SHOWN_LINES).join("\n")));
         }
-        facts.retain(|(_, text)| !text.is_empty());
         facts
     }
 
-    /// Returns the kinds, tests, scenarios and known failures that the runs have not reached.
-    fn gaps(&self) -> Vec<Fact> {
-        let Results { options, cases, used_entries, coverage, shown, .. } = self.results;
+    /// Returns the runs that show no bug, and what the runs have not reached.
+    fn remarks(&self, max_groups: usize) -> Vec<Fact> {
+        let results @ Results { options, cases, used_entries, .. } = self.results;
         let mut facts = Vec::new();
-        if shown.failure <= Some(FailureKind::GaveUp) || self.test.keep_going {
-            let kinds = coverage.iter().map(|it| it.untried_kinds.join(", "));
-            facts.extend(kinds.filter(|it| !it.is_empty()).map(|kinds| ("untried", kinds)));
+        for (label, groups) in [
+            ("advice", &results.advice),
+            ("finding", &results.suspicious),
+            ("service", &results.service_exits),
+            ("known", &results.accepted),
+            ("unconfirmed", &results.unconfirmed),
+        ] {
+            let mut others = groups.iter().filter(|group| !results.failures.has_like(group));
+            facts.extend(
+                others.by_ref().take(max_groups).map(|group| (label, wording::group(group))),
+            );
+            facts.extend(others.next().map(|_| (label, "the report has more".to_owned())));
         }
         if options.runs_single_tests && !cases.is_empty() {
             facts.push(("tests", wording::tests(cases)));
         }
-        let untested = self.results.untested_files();
-        if self.test.scenario.as_ref().is_some_and(|path| path.is_dir()) && !untested.is_empty() {
-            facts.push(("untested", untested.join("\n")));
+        if self.test.scenario.as_ref().is_some_and(|path| path.is_dir()) {
+            facts.push(("untested", results.untested_files().join("\n")));
         }
         for (index, entry) in options.accepted.entries.iter().enumerate() {
             if !used_entries.contains(&index) {
                 facts.push(("unseen", format!("known failure {}: {}", index + 1, entry.reason)));
             }
         }
-        if self.results.has_stopped_early {
-            facts.push(("next", "the search stopped here; --keep-going tries the rest".to_owned()));
-        } else if !self.results.has_connected && !self.test.cluster.kubernetes {
+        if !results.has_connected && !self.test.cluster.kubernetes {
             facts.push(("next", wording::NO_CALL_ADVICE.to_owned()));
         }
         facts
     }
 
-    /// Returns the findings of the shown run that the facts do not already name.
-    fn further_findings(&self) -> Vec<&Finding> {
-        let shown = &self.results.shown;
-        if shown.failure.is_none() && self.test.scenario.is_none() {
-            return Vec::new();
+    fn print(&self, summary: &str, bugs: &[Bug]) -> Result<(), Failure> {
+        let mut blocks = Vec::from_iter(bugs.iter().map(|bug| self.facts_of(bug)));
+        if bugs.is_empty() {
+            blocks.push([self.evidence(), self.remarks(SHOWN_GROUPS)].concat());
+        } else if self.test.keep_going {
+            blocks.push(self.remarks(SHOWN_GROUPS));
         }
-        let of_groups = self.listed_groups().into_iter().map(|(_, group)| group.cause.clone());
-        let listed = Vec::from_iter(of_groups.chain(shown.cause()));
-        let is_new = |finding: &&Finding| !listed.iter().any(|cause| cause.is(finding));
-        shown.findings.iter().filter(is_new).collect()
-    }
-
-    fn print(
-        &self,
-        summary: &str,
-        mut facts: Vec<Fact>,
-        bugs: &[Bug<'_>],
-        gaps: Vec<Fact>,
-    ) -> Result<(), Failure> {
-        for finding in self.further_findings() {
-            let time = self.results.shown.run.offset(finding.micros).as_secs_f64();
-            facts.push(("finding", format!("at {time:.1}s, {}", finding.text)));
-        }
-        facts.push(("report", self.files.report.display().to_string()));
-        facts.push(("junit", self.files.junit.display().to_string()));
-        for Bug { scenario, file, entry } in bugs {
-            // The files of a job in CI may be gone when somebody reads its log.
-            facts.push(("saved", format!("{}\n{}", file.display(), steps_to_toml(scenario))));
-            let advice = "to go on despite this failure, add a reason and pass it with --accept";
-            facts.push(("accept", format!("{advice}\n{entry}")));
-            facts.push(("repeat", self.test.repeat_command(file.clone())));
-        }
-        facts.extend(gaps);
         output::line(format!("\n{summary}"))?;
-        for (label, text) in facts {
-            let first = format!("{label}:");
-            for (index, line) in text.lines().enumerate() {
-                // Users copy these lines into files.
-                let is_copied = index > 0 && matches!(label, "saved" | "accept");
-                let label = if index == 0 || label == "output" { first.as_str() } else { "" };
-                let line = output::escaped(format!("{label:<8} {line}").trim_end());
-                output::styled_line(if is_copied { line } else { output::wrapped(&line, 9) })?;
+        for (number, facts) in blocks.iter().enumerate() {
+            if number > 0 {
+                output::line("")?;
             }
+            facts.iter().try_for_each(print_fact)?;
         }
-        Ok(())
+        print_fact(&("report", self.files.report.display().to_string()))
     }
 
-    fn to_json(&self, summary: &str, bugs: &[Bug<'_>]) -> Value {
+    fn to_json(&self, summary: &str, bugs: &[Bug]) -> Value {
         let Files { report, junit, .. } = self.files;
         let Results { options, shown, failures, suspicious, coverage, cases, .. } = self.results;
         let verdict = self.results.verdict();
         let saved = Some(&shown.scenario).filter(|_| verdict == Verdict::Failed);
         let faults = Vec::from_iter(saved.iter().flat_map(|it| &it.steps).map(|step| &step.text));
         let cause = shown.cause().as_ref().map(wording::cause);
-        let file = saved.map(|it| self.files.scenario(it).to_string_lossy().into_owned());
-        let bugs = bugs.iter().map(|Bug { scenario, file, entry }| {
+        let file = bugs.first().map(|bug| bug.file.to_string_lossy());
+        let bugs = bugs.iter().map(|Bug { group, file }| {
+            let Group { scenario, entry, .. } = group;
             json!({ "test": scenario.test, "scenario": file.to_string_lossy(), "accept": entry })
         });
         json!({
@@ -285,6 +225,7 @@ impl Publication<'_> {
             "service_exits": groups_to_json(&self.results.service_exits),
             "failures": groups_to_json(failures), "suspicious": groups_to_json(suspicious),
             "coverage": coverage, "scenario": file,
+            "unfinished_round": self.results.unfinished_round,
             "report": report.to_string_lossy(), "junit": junit.to_string_lossy(),
         })
     }
@@ -314,7 +255,7 @@ impl Publication<'_> {
                 Outcome::Failed
             }
             Verdict::NotTested => {
-                add_case("the faults meet the command", NonSuccessKind::Error);
+                add_case("the first round of faults meets the command", NonSuccessKind::Error);
                 Outcome::NotFired
             }
         };
@@ -328,19 +269,20 @@ impl Publication<'_> {
     }
 }
 
+fn print_fact((label, text): &Fact) -> Result<(), Failure> {
+    for (index, line) in text.lines().enumerate() {
+        let head =
+            if index == 0 || *label == "output" { format!("{label}:") } else { String::new() };
+        let line = output::escaped(format!("{head:<8} {line}").trim_end());
+        // Users copy the command, which a line break would end.
+        output::styled_line(if *label == "repeat" { line } else { output::wrapped(&line, 9) })?;
+    }
+    Ok(())
+}
+
 fn groups_to_json(groups: &Groups) -> Vec<Value> {
-    let to_json = |Group {
-                       cause,
-                       runs,
-                       faults,
-                       test,
-                       file,
-                       message,
-                       remark,
-                       calls,
-                       output,
-                       ..
-                   }: &Group| {
+    let to_json = |group: &Group| {
+        let Group { cause, runs, faults, test, file, message, remark, calls, output, .. } = group;
         json!({
             "kind": wording::cause_kind(cause), "text": wording::cause(cause), "runs": runs,
             "faults": faults, "test": test, "scenario": file, "message": message, "remark": remark,

@@ -56,7 +56,6 @@ impl RunLog {
                     _ => Ok(()),
                 }
             }
-            Progress::Postponed => self.print("    this failure is repeated last".to_owned()),
             Progress::Skipped(skip) => self.print(format!("    skipped: {}", wording::skip(skip))),
         }
     }

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use kvraft_cli::failure::Failure;
 use kvraft_search::{
-    Advice, CaseResult, Cause, Conclusion, Counts, Coverage, FailureKind, Group, Reproduced,
-    Results, RunName, ShownRun, Skip, TimeUp,
+    Advice, CaseResult, Cause, Conclusion, Counts, FailureKind, Group, Reproduced, Results,
+    RunName, ShownRun, Skip, UnfinishedRound,
 };
 use kvraft_text::units::short_duration;
 
@@ -40,10 +40,6 @@ pub fn summary(results: &Results<'_>, early_end: Option<EarlyEnd<'_>>) -> String
         Conclusion::NoFaultApplies => {
             "None of the faults applies to the command's calls.".to_owned()
         }
-        Conclusion::Failed { run, ending, failure: FailureKind::GaveUp } => format!(
-            "In {run}, the command {ending}. It gave up at the injected error; no run had a wrong \
-             result."
-        ),
         Conclusion::Failed { run, ending, .. } => format!("In {run}, the command {ending}."),
         Conclusion::ForbiddenFindings => format!(
             "{} Its calls show findings, which --fail-on-findings does not allow.",
@@ -58,9 +54,10 @@ pub fn summary(results: &Results<'_>, early_end: Option<EarlyEnd<'_>>) -> String
     };
     let reproduced =
         results.shown.reproduced.map_or(String::new(), |Reproduced { failures, runs }| {
-            format!(" The saved scenario reproduced that in {failures} of {runs} runs.")
+            format!(" So did {failures} of {runs} repetitions.")
         });
-    let Some(end) = early_end else { return format!("{conclusion}{reproduced}") };
+    let rest = if results.has_stopped_early { " --keep-going tries the rest." } else { "" };
+    let Some(end) = early_end else { return format!("{conclusion}{reproduced}{rest}") };
     let unfinished = format!(" The test did not finish: {}.", end.failure.message);
     if end.has_lost_server {
         format!("{conclusion}{unfinished}{reproduced}")
@@ -69,16 +66,22 @@ pub fn summary(results: &Results<'_>, early_end: Option<EarlyEnd<'_>>) -> String
     }
 }
 
-/// Returns the last line of a search that has not had enough time.
-pub fn time_up(results: &Results<'_>) -> Option<String> {
-    let time_up @ TimeUp { unfinished, tests, .. } = results.time_up?;
-    let gap = match (results.unlisted, results.options.runs_single_tests) {
-        (0, false) => "the command had met a fault".to_owned(),
-        (0, true) => format!("{unfinished} of {tests} tests had met all of their first faults"),
-        _ => "all tests were listed".to_owned(),
-    };
-    let extent = if time_up.has_tested_almost_nothing() { "almost nothing" } else { "only a part" };
-    Some(format!("The time ended before {gap}, so {extent} was tested. Raise --time."))
+/// Returns the last line of a search that has not had enough time or runs.
+pub fn unfinished_round(results: &Results<'_>) -> Option<String> {
+    let UnfinishedRound { tests, runs, minutes } = results.unfinished_round?;
+    let options = results.options;
+    match results.conclusion() {
+        Conclusion::NoFailure => {}
+        Conclusion::Failed { .. } if options.keep_going => {}
+        _ => return None,
+    }
+    let all = results.cases.len();
+    let whose = if all > 1 { format!(" for {tests} of {all} tests") } else { String::new() };
+    let limit = options.runs.filter(|limit| *limit < runs);
+    let runs = limit.map_or(String::new(), |_| format!(" --runs {runs}"));
+    Some(format!(
+        "The first round of faults is incomplete{whose}. It needs about --time {minutes}m{runs}."
+    ))
 }
 
 fn without_faults(ShownRun { name, run, .. }: &ShownRun, counts: Counts) -> String {
@@ -163,9 +166,10 @@ pub fn cause(cause: &Cause) -> String {
             connection; enable its keepalive, such as DialKeepAliveTime in Go"
             .to_owned(),
         Cause::Unknown { observed: Some(observed), .. } => observed.clone(),
-        Cause::Unknown { failure, .. } => {
-            format!("{failure} after the fault; the calls show no known pattern")
+        Cause::Unknown { failure: FailureKind::Hang, .. } => {
+            "unknown; the command hung after the fault".to_owned()
         }
+        Cause::Unknown { .. } => "unknown; the test failed after the fault".to_owned(),
         Cause::ServiceExit { service, code, last_line } => {
             let line = last_line.as_ref().map_or(String::new(), |line| format!(" after `{line}`"));
             format!("{service} exited with code {code}{line}, and was started again")
@@ -191,7 +195,7 @@ pub fn group(group: &Group) -> String {
     lines.join("\n")
 }
 
-fn shortened(line: &str) -> String {
+pub fn shortened(line: &str) -> String {
     match line.char_indices().nth(MESSAGE_CHARS) {
         Some((end, _)) => format!("{}…", &line[..end]),
         None => line.to_owned(),
@@ -229,20 +233,4 @@ pub fn tests(cases: &[CaseResult]) -> String {
         lines.push(format!("{} did not ({reason}): {names}{more}", tests.len()));
     }
     lines.join("\n")
-}
-
-/// Returns the plans that were tried for each client and phase.
-pub fn coverage(coverage: &Coverage) -> Vec<(&'static str, String)> {
-    let mut facts = Vec::new();
-    for phases in coverage.phases.chunk_by(|a, b| a.client == b.client) {
-        let counts = phases.iter().map(|it| {
-            let resource = it.resource.as_ref().map_or(String::new(), |name| format!(" {name}"));
-            format!("{}{resource} {} of {}", it.phase, it.tried, it.planned)
-        });
-        facts.push((
-            "tried",
-            format!("{}: {}", phases[0].client, Vec::from_iter(counts).join(", ")),
-        ));
-    }
-    facts
 }

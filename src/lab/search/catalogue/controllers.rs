@@ -15,8 +15,9 @@ use std::time::Duration;
 use super::{BRIEF, ERRORS_IN_A_ROW, MIN_LONG, TRIGGER_DELAY, UNTIL_THE_END};
 use crate::kubernetes::locks::{Lock, locks};
 use crate::kubernetes::request::{begins_watch, has_verb, is_beside, key, resource};
+use crate::order::Round::{self, First, Second, Third};
 use crate::phases::{Phase, condition_for};
-use crate::plan::{Fault, Form, Plan, PlannedFault, Start, Variant};
+use crate::plan::{Fault, Plan, PlannedFault, Start};
 use crate::record::RunRecord;
 use kvraft_chaos::client::TransientError::{
     self, LeaderChanged, Timeout, TooManyRequests, Unavailable,
@@ -116,16 +117,10 @@ impl<'a> Builder<'a> {
     }
 
     /// Adds a plan for the client and the resource of `call`.
-    fn add(
-        &mut self,
-        call: &CallRecord,
-        phase: Phase,
-        variant: Variant,
-        faults: Vec<PlannedFault>,
-    ) {
+    fn add(&mut self, call: &CallRecord, phase: Phase, round: Round, faults: Vec<PlannedFault>) {
         let client = call.client.clone();
         let resource = resource(call).map(str::to_owned);
-        self.plans.push(Plan { client, phase, resource, variant, faults });
+        self.plans.push(Plan { client, phase, resource, round, faults });
     }
 
     /// Returns the moment after `call`.
@@ -151,33 +146,36 @@ impl<'a> Builder<'a> {
             !creations.is_empty() && !creations.iter().any(|it| is_beside(it, first));
         // Only a service can be observed for long enough to tell whether it notices.
         let can_be_silent = self.is_service(&first.client);
+        // The same library serves all watches of a client.
+        let is_first_watch = self.plans.iter().all(|plan| plan.client != first.client);
 
-        let mut add = |variant: Variant, spec: ClientFaultSpec| {
+        let mut add = |round: Round, spec: ClientFaultSpec| {
             let lasts = spec.count.is_none().then_some(UNTIL_THE_END);
-            let fault = PlannedFault { lasts, ..from_the_start(spec) };
-            self.add(first, Phase::Watching, variant, vec![fault]);
+            let fault = PlannedFault { lasts, ..PlannedFault::from_the_start(spec) };
+            self.add(first, Phase::Watching, round, vec![fault]);
         };
         let lag = |time: Duration| Kind::LagWatch { millis: time.as_millis() as u64 };
         // A steady lag opens every window between a write and its event in a single run.
         for time in [SHORT_LAG, MIN_LONG] {
             let mut spec = selecting(lag(time), first, 0);
             spec.count = None;
-            add(Form::Endless.deferred_if(time != SHORT_LAG || is_second_choice), spec);
+            add(First.deferred_if(time != SHORT_LAG || is_second_choice), spec);
         }
         // An update that is missed comes again with the next list, but a deletion leaves no trace.
         let deletions = events.iter().filter(|it| it.change == Some(ObjectChange::Deleted)).count();
         for skip in 0..deletions.min(MAX_AIMED) {
             let mut spec = selecting(Kind::CompactWatch, first, skip);
             spec.only_deletions = true;
-            add(Form::Deletion.deferred_if(skip > 0), spec);
+            add(First.deferred_if(skip > 0), spec);
         }
         for skip in 0..events.len().min(MAX_AIMED) {
-            add(Form::Long.first(), selecting(lag(MIN_LONG), first, skip));
-            add(Form::Long.deferred_if(true), selecting(lag(LONG_LAG), first, skip));
-            add(Form::Once.first(), selecting(Kind::CompactWatch, first, skip));
+            add(Second, selecting(lag(MIN_LONG), first, skip));
+            add(Third, selecting(lag(LONG_LAG), first, skip));
+            let round = First.deferred_if(skip > 0 || deletions > 0);
+            add(round, selecting(Kind::CompactWatch, first, skip));
         }
         if can_be_silent {
-            add(Form::Endless.first(), selecting(Kind::HalfOpen, first, 0));
+            add(First.deferred_if(!is_first_watch), selecting(Kind::HalfOpen, first, 0));
         }
     }
 
@@ -193,14 +191,14 @@ impl<'a> Builder<'a> {
             for error in ERRORS {
                 let mut spec = selecting(Kind::Error { error }, read, skip);
                 spec.method = Some(CallSelector::Reads);
-                let variant = Form::Once.deferred_if(error != TooManyRequests);
-                self.add(read, Phase::Watching, variant, vec![from_the_start(spec)]);
+                let round = Second.deferred_if(error != TooManyRequests);
+                self.add(read, Phase::Watching, round, vec![PlannedFault::from_the_start(spec)]);
             }
             if begins_watch(read) {
                 if has_listed && !read.has_start_revision {
                     let delay = Kind::DelayWatch { millis: SHORT_LAG.as_millis() as u64 };
-                    let fault = from_the_start(selecting(delay, read, 0));
-                    self.add(read, Phase::Watching, Form::Gap.first(), vec![fault]);
+                    let fault = PlannedFault::from_the_start(selecting(delay, read, 0));
+                    self.add(read, Phase::Watching, Second, vec![fault]);
                 }
                 break;
             }
@@ -217,27 +215,27 @@ impl<'a> Builder<'a> {
         let Some(first) = event.or(write) else { return };
         let phase = if event.is_some() { Phase::Watching } else { Phase::Writing };
         let start = self.after(first);
-        let mut add = |variant: Variant, fault: PlannedFault| {
+        let mut add = |round: Round, fault: PlannedFault| {
             let client = client.to_owned();
-            self.plans.push(Plan { client, phase, resource: None, variant, faults: vec![fault] });
+            self.plans.push(Plan { client, phase, resource: None, round, faults: vec![fault] });
         };
-        for (kind, lasts, variant) in [
-            (Kind::Reset, BRIEF, Form::Brief.first()),
-            (Kind::RestartServer, RESTART_TIME, Form::Brief.first()),
-            (Kind::Refuse, MIN_LONG, Form::Long.first()),
-            (Kind::Cut, MIN_LONG, Form::Long.first()),
+        for (kind, lasts) in [
+            (Kind::Reset, BRIEF),
+            (Kind::RestartServer, RESTART_TIME),
+            (Kind::Refuse, MIN_LONG),
+            (Kind::Cut, MIN_LONG),
         ] {
-            add(variant, for_a_while(ClientFaultSpec::new(client, kind), &start, lasts));
+            add(Second, for_a_while(ClientFaultSpec::new(client, kind), &start, lasts));
         }
         for error in ERRORS {
             let fault =
                 for_a_while(ClientFaultSpec::new(client, Kind::Error { error }), &start, MIN_LONG);
-            add(Form::Long.deferred_if(error != Unavailable), fault);
+            add(Second.deferred_if(error != Unavailable), fault);
         }
         if self.reference.lasted > TOKEN_OVERLAP {
             add(
-                Form::Once.first(),
-                from_the_start(ClientFaultSpec::new(client, Kind::ExpireToken)),
+                Second,
+                PlannedFault::from_the_start(ClientFaultSpec::new(client, Kind::ExpireToken)),
             );
         }
     }
@@ -262,22 +260,25 @@ impl<'a> Builder<'a> {
         // A rival starts after the acquisition, and may need longer for that than a fault lasts.
         if let Some(poll) = lock.first_poll {
             let start = self.after(poll);
-            moments.push((start.clone(), PlannedFault { start, ..from_the_start(hang.clone()) }));
+            moments.push((
+                start.clone(),
+                PlannedFault { start, ..PlannedFault::from_the_start(hang.clone()) },
+            ));
         }
         // A short test can end before any rival is up, so each fault also has an early plan.
         let mut early_hang = hang;
         // The first renewal may still belong to the acquisition.
         early_hang.skip = renewals.min(2) as u64;
-        moments.push((self.after(acquisition), from_the_start(early_hang)));
+        moments.push((self.after(acquisition), PlannedFault::from_the_start(early_hang)));
 
         for (index, (start, hang)) in moments.into_iter().enumerate() {
-            let mut add = |form: Form, fault| {
-                self.add(acquisition, Phase::Holding, form.deferred_if(index > 0), vec![fault]);
+            let mut add = |round: Round, fault| {
+                self.add(acquisition, Phase::Holding, round.deferred_if(index > 0), vec![fault]);
             };
-            add(Form::Renewal, hang);
-            add(Form::Renewal, for_a_while(failing.clone(), &start, LEADER_OUTAGE));
+            add(First, hang);
+            add(Second, for_a_while(failing.clone(), &start, LEADER_OUTAGE));
             if lock.has_rivals {
-                add(Form::Long, for_a_while(cut.clone(), &start, LEADER_OUTAGE));
+                add(First, for_a_while(cut.clone(), &start, LEADER_OUTAGE));
             }
         }
     }
@@ -322,7 +323,7 @@ impl<'a> Builder<'a> {
                 Some(previous)
                     if previous.client == call.client && self.is_service(&call.client) =>
                 {
-                    self.add_crash(previous, write, Form::Brief.deferred_if(!is_first));
+                    self.add_crash(previous, write, Second.deferred_if(!is_first));
                 }
                 _ => {}
             }
@@ -330,34 +331,38 @@ impl<'a> Builder<'a> {
     }
 
     fn add_failing_write(&mut self, write: &Write<'_>, phase: Phase, is_deferred: bool) {
-        let mut add = |kind: Kind, variant: Variant| {
-            self.add(write.call, phase, variant, vec![aimed_at(kind, write)]);
+        let mut add = |kind: Kind, round: Round| {
+            // A test only stops if its own set-up fails.
+            let round = if phase == Phase::Connecting { Third } else { round };
+            self.add(write.call, phase, round, vec![aimed_at(kind, write)]);
         };
-        let is_creation = has_verb(write.call, Verb::Create) && phase == Phase::Writing;
-        let of_lost_response = if is_creation { Form::Creation } else { Form::Reset };
-        add(Kind::LoseResponse { reset: true }, of_lost_response.deferred_if(is_deferred));
+        add(Kind::LoseResponse { reset: true }, First.deferred_if(is_deferred));
         let late_millis = BRIEF.as_millis() as u64;
-        add(Kind::HoldWrite { late_millis }, Form::Unanswered.deferred_if(is_deferred));
-        add(Kind::Error { error: LeaderChanged }, Form::Once.deferred_if(is_deferred));
+        add(Kind::HoldWrite { late_millis }, Second.deferred_if(is_deferred));
+        add(Kind::Error { error: LeaderChanged }, Second.deferred_if(is_deferred));
         // These differ in how the library reads them, which is the same for each write.
         for error in [TooManyRequests, Unavailable, Timeout].into_iter().filter(|_| !is_deferred) {
-            add(Kind::Error { error }, Form::Once.deferred_if(error != Timeout));
+            add(Kind::Error { error }, Second.deferred_if(error != Timeout));
         }
         let mut in_a_row = writes_from(Kind::Error { error: LeaderChanged }, write);
         in_a_row.count = Some(ERRORS_IN_A_ROW);
-        let variant = Form::InARow.deferred_if(is_deferred);
-        self.add(write.call, phase, variant, vec![from_the_start(in_a_row)]);
+        self.add(
+            write.call,
+            phase,
+            Second.deferred_if(is_deferred),
+            vec![PlannedFault::from_the_start(in_a_row)],
+        );
     }
 
     /// Adds a crash of a service between two of its writes.
-    fn add_crash(&mut self, first: &CallRecord, second: &Write<'_>, variant: Variant) {
+    fn add_crash(&mut self, first: &CallRecord, second: &Write<'_>, round: Round) {
         let mut faults = vec![kill(&first.client, self.after(first), BRIEF)];
         // The second write would be done before the signal arrives, so it must wait for it.
         let gap = second.call.began_micros.saturating_sub(first.ended_micros);
         if Duration::from_micros(gap) < TRIGGER_DELAY {
             faults.insert(0, aimed_at(Kind::LoseRequest { reset: false }, second));
         }
-        self.add(second.call, Phase::Writing, variant, faults);
+        self.add(second.call, Phase::Writing, round, faults);
     }
 
     /// Adds plans in which a service is down while the command makes a write.
@@ -367,7 +372,7 @@ impl<'a> Builder<'a> {
                 client: service.clone(),
                 phase: Phase::Watching,
                 resource: resource(write).map(str::to_owned),
-                variant: Form::Long.deferred_if(!has_verb(write, Verb::Delete)),
+                round: Second.deferred_if(!has_verb(write, Verb::Delete)),
                 faults: vec![kill(service, self.after(previous), MIN_LONG)],
             });
         }
@@ -382,17 +387,13 @@ fn selecting(kind: Kind, call: &CallRecord, skip: usize) -> ClientFaultSpec {
     spec
 }
 
-fn from_the_start(spec: ClientFaultSpec) -> PlannedFault {
-    PlannedFault { start: Start::default(), fault: Fault::Client(spec), lasts: None }
-}
-
 fn for_a_while(mut spec: ClientFaultSpec, start: &Start, lasts: Duration) -> PlannedFault {
     spec.count = None;
     PlannedFault { start: start.clone(), fault: Fault::Client(spec), lasts: Some(lasts) }
 }
 
 fn aimed_at(kind: Kind, write: &Write<'_>) -> PlannedFault {
-    from_the_start(writes_from(kind, write))
+    PlannedFault::from_the_start(writes_from(kind, write))
 }
 
 fn writes_from(kind: Kind, write: &Write<'_>) -> ClientFaultSpec {

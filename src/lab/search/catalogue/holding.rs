@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use super::{BRIEF, Builder, EXPIRY_MARGIN, MIN_TIME_TO_MEET, TRIGGER_DELAY};
-use crate::phases::{ClientProfile, Hold, IdleTime, MAX_REVOKED_TTL, MAX_TTL, Phase};
-use crate::plan::{Fault, Form, PlannedFault, Start};
-use kvraft_chaos::client::{ClientFaultKind as Kind, ClientFaultSpec};
+use super::{BRIEF, Builder, MIN_TIME_TO_MEET, TRIGGER_DELAY};
+use crate::order::Round;
+use crate::phases::{Hold, IdleTime, MAX_REVOKED_TTL, MAX_TTL, Phase};
+use crate::plan::{Fault, PlannedFault, Start};
+use kvraft_chaos::client::ClientFaultKind as Kind;
 
 /// Time by which a fault usually begins later than planned.
 const USUAL_TRIGGER_DELAY: Duration = TRIGGER_DELAY.checked_div(2).unwrap();
@@ -26,16 +27,12 @@ const PAUSE_WINDOW: Duration = TRIGGER_DELAY.saturating_mul(4);
 /// not show when the holder makes its check, but a later pause is more likely to come after it.
 const LEAD_DIVISORS: [u32; 3] = [4, 2, 3];
 
-fn cut(client: &str) -> Fault {
-    Fault::Client(ClientFaultSpec::new(client, Kind::Cut))
-}
-
 impl Builder<'_> {
     pub(super) fn add_holding(&mut self, hold: &Hold, is_deferred: bool) {
         let start = self.start_at(hold.call);
         let can_expire = hold.ttl <= MAX_TTL && hold.lasted > hold.ttl + BRIEF;
         // A test of a suite rarely outlasts even a short lease.
-        let needs_revocation = match self.setting.has_stages {
+        let needs_revocation = match self.setting.is_of_suite {
             true => hold.ttl <= MAX_REVOKED_TTL,
             false => hold.ttl > MAX_TTL,
         };
@@ -45,20 +42,22 @@ impl Builder<'_> {
         } else {
             (needs_revocation && hold.lasted > MIN_TIME_TO_MEET).then_some(Kind::RevokeLeases)
         };
+        let round = Round::First.deferred_if(is_deferred);
         if let Some(kind) = kind {
             let fault = Fault::Client(self.spec(kind));
-            self.add(
-                Phase::Holding,
-                Form::Long.deferred_if(is_deferred),
-                vec![PlannedFault { start, fault, lasts: None }],
-            );
+            self.add(Phase::Holding, round, PlannedFault { start, fault, lasts: None });
+        }
+        // A client that is cut off or paused gets no error, and must notice the end by itself.
+        let cut = Fault::Client(self.spec(Kind::Cut));
+        let [_, long] = self.durations(&cut, self.profile.time_of(hold.call));
+        if can_expire && let Some(start) = self.start_after(hold.call, &cut, long) {
+            self.add(Phase::Holding, round, PlannedFault { start, fault: cut, lasts: Some(long) });
         }
         if let Some(fault) = self.service_faults().into_iter().next() {
-            for (index, start) in self.starts_before_calls(hold).into_iter().enumerate() {
+            for start in self.starts_before_calls(hold) {
                 let lasts = Some(self.beyond_leases());
                 let planned = PlannedFault { start, fault: fault.clone(), lasts };
-                let variant = Form::BeforeCall.deferred_if(is_deferred || index > 0);
-                self.add(Phase::Holding, variant, vec![planned]);
+                self.add(Phase::Holding, round, planned);
             }
         }
         self.add_timed(Phase::Holding, hold.call, is_deferred);
@@ -74,24 +73,5 @@ impl Builder<'_> {
             Start { calls, wait: idle.usual.saturating_sub(lead) }
         };
         idle_times.iter().zip(LEAD_DIVISORS).map(start).collect()
-    }
-
-    /// Adds plans that cut off the holder, and then the client that takes over.
-    pub(super) fn add_holders_in_turn(&mut self, hold: &Hold, profiles: &[ClientProfile<'_>]) {
-        let own_cut = cut(self.profile.name);
-        let Some(start) = self.start_after(hold.call, &own_cut, self.long) else { return };
-        let takeover = hold.ttl + EXPIRY_MARGIN;
-        if hold.ttl > MAX_TTL || hold.lasted < takeover + BRIEF {
-            return;
-        }
-        let lasts = Some(self.long);
-        let first = PlannedFault { start, fault: own_cut, lasts };
-        for other in
-            profiles.iter().filter(|it| it.name != self.profile.name && !it.calls.is_empty())
-        {
-            let start = Start { calls: None, wait: takeover };
-            let second = PlannedFault { start, fault: cut(other.name), lasts };
-            self.add(Phase::Holding, Form::InRecovery.first(), vec![first.clone(), second]);
-        }
     }
 }

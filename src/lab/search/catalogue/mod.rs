@@ -1,8 +1,7 @@
-//! All plans for a program: each kind of fault alone, for each client and phase, and then
-//! sequences.
+//! All plans for a program: each kind of fault, for each client and phase.
 //!
-//! A plan exists only if the run without faults shows traffic that its fault would meet. The
-//! [order](crate::order) decides how soon it runs.
+//! A plan exists only if the run without faults shows traffic that its fault would meet. Its
+//! [round](crate::order) decides how soon it runs.
 //!
 //! A fault with a duration is tried both briefly and for longer than the leases. Errors come singly
 //! and several in a row. A call of the client triggers most faults, so they do not depend on how
@@ -16,11 +15,13 @@ mod controllers;
 mod holding;
 mod watches;
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use crate::order::Round;
 use crate::phases::{CallGroup, ClientProfile, Hold, Keys, MAX_TTL, Phase};
-use crate::plan::{Fault, Form, Plan, PlannedFault, Start, StoreFault, Variant};
+use crate::plan::{BRIEF, Fault, Plan, PlannedFault, Start, StoreFault};
 use crate::record::RunRecord;
 use kvraft_chaos::NodeSelector;
 use kvraft_chaos::client::{
@@ -28,9 +29,6 @@ use kvraft_chaos::client::{
 };
 use kvraft_scenario::program::{ServiceFault, ServiceFaultKind};
 use kvraft_types::{NodeId, Random};
-
-/// Duration of a fault that ends before usual timeouts do.
-pub const BRIEF: Duration = Duration::from_millis(500);
 
 /// Shortest duration of a long fault, which outlasts usual timeouts.
 const MIN_LONG: Duration = Duration::from_secs(3);
@@ -66,8 +64,11 @@ const ERRORS_IN_A_ROW: u64 = 3;
 /// Number of groups of calls per client and phase that get faults.
 const MAX_GROUPS: usize = 4;
 
-/// Number of similar writes that each get an error. Further ones probably come from a loop.
-const MAX_SIMILAR_WRITES: usize = 3;
+/// Number of distinct writes in a group. Further ones probably differ only in a random name.
+const MAX_SIMILAR_WRITES: usize = 6;
+
+/// Number of a client's writes that lose their response in the first round.
+const MAX_FIRST_WRITES: usize = 32;
 
 /// Facts about the cluster and the program that the calls do not show.
 pub struct Setting {
@@ -75,15 +76,15 @@ pub struct Setting {
     /// Time that outlasts an election. `None` if the store has no leader to select.
     pub election: Option<Duration>,
     pub services: Vec<String>,
-    /// True for one test of a suite, whose plans run in [stages](crate::order::Stage).
-    pub has_stages: bool,
+    /// True for one test of a suite, which was not written for faults.
+    pub is_of_suite: bool,
     /// Clients that have used another node than the first in some run, and so know several.
     pub with_failover: BTreeSet<String>,
 }
 
 /// Returns a duration that outlasts the program's leases, and the time that a client library may
 /// need to notice that.
-pub fn long_duration(reference: &RunRecord) -> Duration {
+fn long_duration(reference: &RunRecord) -> Duration {
     let ttls = reference.calls.iter().map(|call| Duration::from_secs(call.ttl.unsigned_abs()));
     ttls.filter(|ttl| *ttl <= MAX_TTL).fold(MIN_TTL, Duration::max) * 2 + EXPIRY_MARGIN
 }
@@ -104,9 +105,7 @@ pub fn plans(reference: &RunRecord, setting: &Setting, random: &mut Random) -> V
         let earlier = &profiles[..index];
         let plans = &mut plans;
         let mut builder = Builder { reference, setting, profile, earlier, long, random, plans };
-        if setting.has_stages {
-            builder.add_each_write();
-        }
+        builder.add_each_write();
         builder.add_connecting();
         builder.add_failing_node();
         builder.add_expired_token();
@@ -116,7 +115,6 @@ pub fn plans(reference: &RunRecord, setting: &Setting, random: &mut Random) -> V
             let is_ahead = |other: &Hold| other.is_lock || other.keys == hold.keys;
             let is_behind = earlier.iter().filter_map(|it| it.hold.as_ref()).any(is_ahead);
             builder.add_holding(hold, is_behind);
-            builder.add_holders_in_turn(hold, &profiles);
         }
     }
     plans
@@ -139,18 +137,30 @@ impl Builder<'_> {
         ClientFaultSpec::new(self.profile.name, kind)
     }
 
-    fn add(&mut self, phase: Phase, variant: Variant, faults: Vec<PlannedFault>) {
+    fn add(&mut self, phase: Phase, mut round: Round, planned: PlannedFault) {
+        if matches!(planned.fault, Fault::Store(..)) {
+            round = round.max(Round::Nodes);
+        }
+        let faults = vec![planned];
         if self.plans.iter().all(|plan| plan.faults != faults) {
             let client = self.profile.name.to_owned();
-            self.plans.push(Plan { client, phase, resource: None, variant, faults });
+            self.plans.push(Plan { client, phase, resource: None, round, faults });
         }
     }
 
     /// Adds a fault that is in place from the start, and selects its call by counting.
-    fn add_counted(&mut self, phase: Phase, variant: Variant, spec: ClientFaultSpec) {
-        let fault =
-            PlannedFault { start: Start::default(), fault: Fault::Client(spec), lasts: None };
-        self.add(phase, variant, vec![fault]);
+    fn add_counted(&mut self, phase: Phase, round: Round, spec: ClientFaultSpec) {
+        self.add(phase, round, PlannedFault::from_the_start(spec));
+    }
+
+    /// Returns the round for a fault of call `index`, which is `usual` unless that only cleans up.
+    fn round_at(&self, index: usize, usual: Round) -> Round {
+        if index < self.profile.teardown { usual } else { Round::Teardown }
+    }
+
+    /// Returns true if an earlier client makes the same calls, and so probably runs the same code.
+    fn is_of_earlier_client(&self, group: &CallGroup) -> bool {
+        self.earlier.iter().flat_map(|profile| &profile.groups).any(|other| other.is_like(group))
     }
 
     /// Returns the faults of whole connections.
@@ -209,12 +219,11 @@ impl Builder<'_> {
 
     /// Returns the brief and the long duration of a fault that begins at `start`. If the leases
     /// allow it, the long one leaves the program time to recover before its run ends.
-    fn durations(&self, fault: &Fault, start: Duration) -> [(Duration, Form); 2] {
+    fn durations(&self, fault: &Fault, start: Duration) -> [Duration; 2] {
         let election = self.setting.election.filter(|_| matches!(fault, Fault::Store(..)));
         let available = self.reference.lasted.saturating_sub(start + RECOVERY);
         let long = self.long.min(available.max(self.beyond_leases()));
-        [(BRIEF, Form::Brief), (long, Form::Long)]
-            .map(|(time, form)| (time.max(election.unwrap_or_default()), form))
+        [BRIEF, long].map(|time| time.max(election.unwrap_or_default()))
     }
 
     /// Adds faults that are in place before the first call, which nothing can trigger.
@@ -225,14 +234,14 @@ impl Builder<'_> {
         let mut faults = self.connection_faults();
         faults.extend(self.store_faults());
         for fault in faults {
-            for (time, form) in self.durations(&fault, until_connected) {
+            for time in self.durations(&fault, until_connected) {
                 let lasts = Some(until_connected + time);
                 let planned = PlannedFault { start: Start::default(), fault: fault.clone(), lasts };
-                self.add(Phase::Connecting, form.deferred_if(true), vec![planned.clone()]);
+                self.add(Phase::Connecting, Round::Third, planned.clone());
                 if is_native && self.reference.lasted > MIN_NATIVE_RUN {
                     let start = Start { calls: None, wait: self.reference.lasted / 3 };
                     let planned = PlannedFault { start, lasts: Some(time), ..planned };
-                    self.add(Phase::Running, form.first(), vec![planned]);
+                    self.add(Phase::Running, Round::Second, planned);
                 }
             }
         }
@@ -250,7 +259,7 @@ impl Builder<'_> {
         let fault = Fault::Client(spec);
         let Some(start) = self.start_after(0, &fault, self.long) else { return };
         let planned = PlannedFault { start, fault, lasts: Some(UNTIL_THE_END) };
-        self.add(Phase::Connecting, Form::Endless.first(), vec![planned]);
+        self.add(Phase::Connecting, Round::Second, planned);
     }
 
     /// Adds the end of the client's token, after the first call that has used it.
@@ -263,7 +272,7 @@ impl Builder<'_> {
         let mut starts = (login..=login + 1).rev().filter(|index| *index < calls.len());
         if let Some(start) = starts.find_map(|index| self.start_after(index, &fault, MAX_TTL)) {
             let planned = PlannedFault { start, fault, lasts: None };
-            self.add(Phase::Connecting, Form::Once.first(), vec![planned]);
+            self.add(Phase::Connecting, Round::First, planned);
         }
     }
 
@@ -297,41 +306,40 @@ impl Builder<'_> {
         faults.extend(self.store_faults());
         faults.extend(self.service_faults());
         for fault in faults {
-            for (lasts, form) in self.durations(&fault, self.profile.time_of(index)) {
+            for lasts in self.durations(&fault, self.profile.time_of(index)) {
                 let Some(start) = self.start_after(index, &fault, lasts) else { continue };
-                let variant = form.deferred_if(is_deferred || self.is_partial(&fault));
+                let is_one_way =
+                    matches!(&fault, Fault::Client(spec) if spec.direction != Direction::Both);
+                let round = Round::Second.deferred_if(is_deferred || is_one_way);
                 let planned = PlannedFault { start, fault: fault.clone(), lasts: Some(lasts) };
-                self.add(phase, variant, vec![planned]);
+                self.add(phase, self.round_at(index, round), planned);
             }
         }
     }
 
-    /// Returns true if another fault of the same kind disturbs more.
-    fn is_partial(&self, fault: &Fault) -> bool {
-        match fault {
-            Fault::Client(spec) => spec.direction != Direction::Both,
-            Fault::Store(StoreFault::Kill, NodeSelector::Leader) => self.setting.nodes > 2,
-            Fault::Store(_, nodes) => *nodes == NodeSelector::Minority,
-            Fault::Service(_) => false,
-        }
-    }
-
-    /// Adds an error before each write, and the loss of its response.
+    /// Adds the loss of the response to each distinct write, and an error before it.
     fn add_each_write(&mut self) {
-        let error = Kind::Error { error: TransientError::NoLeader };
-        let writes = |group: &&CallGroup| {
-            matches!(group.phase, Phase::Acquiring | Phase::Writing | Phase::Releasing)
-                && group.method.is_proposal()
-                && group.method.is_selectable()
-        };
-        for group in self.profile.groups.iter().filter(writes) {
+        let profile = self.profile;
+        let mut writes = Vec::new();
+        for group in profile.groups.iter().filter(|group| group.has_writes()) {
+            let mut shapes = BTreeSet::new();
+            let distinct =
+                group.calls.iter().filter(|index| shapes.insert(profile.calls[**index].shape));
+            writes.extend(distinct.take(MAX_SIMILAR_WRITES).map(|index| (group, *index)));
+        }
+        // The first writes are often those of a set-up, and a second put rarely does harm.
+        writes.sort_by_key(|(group, index)| (group.method == Method::Put, Reverse(*index)));
+        for (number, (group, index)) in writes.into_iter().enumerate() {
             // Many clients repeat the grant and the revocation of a lease by themselves.
-            let is_of_lease = matches!(group.method, Method::LeaseGrant | Method::LeaseRevoke);
-            let variant = Form::EachWrite.deferred_if(is_of_lease);
-            for index in group.calls.iter().take(MAX_SIMILAR_WRITES) {
-                for kind in [error, Kind::LoseResponse { reset: true }] {
-                    self.add_counted(group.phase, variant, self.aimed_at(kind, group, *index));
-                }
+            let is_of_lease = !profile.calls[index].is_write;
+            let is_deferred =
+                is_of_lease || number >= MAX_FIRST_WRITES || self.is_of_earlier_client(group);
+            for (kind, round) in [
+                (Kind::LoseResponse { reset: true }, Round::First),
+                (Kind::Error { error: TransientError::NoLeader }, Round::WriteErrors),
+            ] {
+                let round = self.round_at(index, round.deferred_if(is_deferred));
+                self.add_counted(group.phase, round, self.aimed_at(kind, group, index));
             }
         }
     }
@@ -360,12 +368,11 @@ impl Builder<'_> {
             // An early call leaves time for the consequences, and also occurs in a shorter run.
             let choice = self.random.below(group.calls.len().div_ceil(2) as u64) as usize;
             let index = group.calls[choice];
-            // Clients that make the same calls probably run the same code.
-            let mut of_others = self.earlier.iter().flat_map(|it| &it.groups);
-            let is_deferred = larger > 0 || of_others.any(|other| other.is_like(group));
+            let is_repetition = self.is_of_earlier_client(group);
+            let is_deferred = larger > 0 || is_repetition;
             match (group.phase, &group.method) {
                 (Phase::Watching, Method::WatchEvents) => {
-                    self.add_watch_events(group, choice, is_deferred)
+                    self.add_watch_events(group, choice, is_repetition)
                 }
                 (Phase::Watching, _) if larger == 0 => {
                     self.add_timed(Phase::Watching, index, is_deferred);
@@ -397,35 +404,27 @@ impl Builder<'_> {
         if !group.method.is_selectable() {
             return;
         }
-        let mut kinds = vec![
-            (Kind::LoseRequest { reset: false }, Form::Unanswered),
-            (Kind::LoseRequest { reset: true }, Form::Reset),
-        ];
+        let mut kinds = vec![Kind::LoseRequest { reset: false }, Kind::LoseRequest { reset: true }];
+        if group.has_writes() {
+            let late = |time: Duration| Kind::HoldWrite { late_millis: time.as_millis() as u64 };
+            kinds.extend([Kind::LoseResponse { reset: false }, late(BRIEF), late(self.long)]);
+        }
+        let round = self.round_at(index, Round::Second.deferred_if(is_deferred));
+        for kind in kinds {
+            self.add_counted(group.phase, round, self.aimed_at(kind, group, index));
+        }
         let errors: &[_] = match group.method {
-            _ if self.profile.calls[index].is_local => &[],
+            _ if self.profile.calls[index].is_local => return,
             // A node passes these on to the next leader.
             Method::LeaseKeepAlive | Method::LeaseTimeToLive => &[NoLeader, Timeout],
             _ => &[NoLeader, LeaderChanged, Timeout],
         };
-        kinds.extend(errors.iter().map(|error| (Kind::Error { error: *error }, Form::Once)));
-        kinds.extend(errors.first().map(|error| (Kind::Error { error: *error }, Form::InARow)));
-        if matches!(group.phase, Phase::Acquiring | Phase::Writing | Phase::Releasing)
-            && group.method.is_proposal()
-        {
-            let late = |time: Duration| Kind::HoldWrite { late_millis: time.as_millis() as u64 };
-            kinds.extend([
-                (Kind::LoseResponse { reset: true }, Form::Reset),
-                (Kind::LoseResponse { reset: false }, Form::Unanswered),
-                (late(BRIEF), Form::Unanswered),
-                (late(self.long), Form::Long),
-            ]);
-        }
-        for (kind, form) in kinds {
-            let mut spec = self.aimed_at(kind, group, index);
-            if form == Form::InARow {
-                spec.count = Some(ERRORS_IN_A_ROW);
-            }
-            self.add_counted(group.phase, form.deferred_if(is_deferred), spec);
+        let mut in_a_row = self.aimed_at(Kind::Error { error: NoLeader }, group, index);
+        in_a_row.count = Some(ERRORS_IN_A_ROW);
+        self.add_counted(group.phase, round, in_a_row);
+        for &error in errors {
+            let spec = self.aimed_at(Kind::Error { error }, group, index);
+            self.add_counted(group.phase, round.deferred_if(true), spec);
         }
     }
 }

@@ -1,8 +1,9 @@
 //! Plans for a client that watches.
 
 use super::{BRIEF, Builder, TRIGGER_DELAY};
+use crate::order::Round;
 use crate::phases::{CallGroup, Keys, MAX_TTL, Phase};
-use crate::plan::{Fault, Form, PlannedFault, Start};
+use crate::plan::{Fault, PlannedFault, Start};
 use kvraft_chaos::client::{ClientFaultKind as Kind, Method};
 
 impl Builder<'_> {
@@ -19,9 +20,9 @@ impl Builder<'_> {
         if delay <= MAX_TTL {
             let kind = Kind::DelayWatch { millis: delay.as_millis() as u64 };
             let spec = self.selecting(kind, &group.keys, 0);
-            let form =
-                if profile.calls[watch].has_start_revision { Form::Brief } else { Form::Gap };
-            self.add_counted(Phase::Watching, form.deferred_if(is_deferred), spec);
+            // A watch with a start revision misses nothing by a delay.
+            let is_deferred = is_deferred || profile.calls[watch].has_start_revision;
+            self.add_counted(Phase::Watching, Round::Second.deferred_if(is_deferred), spec);
         }
     }
 
@@ -42,16 +43,18 @@ impl Builder<'_> {
         let lasts = Some(lead + self.long);
         // A client with one endpoint has nowhere else to go, so its connection comes back.
         let silence = lasts.filter(|_| !self.setting.with_failover.contains(self.profile.name));
-        for (kind, lasts, form) in [
+        // In a suite, a half-open connection only gives advice.
+        let of_silence = if self.setting.is_of_suite { Round::Third } else { Round::First };
+        for (kind, lasts, round) in [
             // This one usually ends when it fires, so it can allow for a slow start.
-            (Kind::CompactWatch, lasts.map(|time| time * 2), Form::Once),
-            (Kind::HalfOpen, silence, if silence.is_none() { Form::Endless } else { Form::Long }),
-            (Kind::StallWatch, lasts, Form::Long),
-            (Kind::LagWatch { millis: BRIEF.as_millis() as u64 }, lasts, Form::Brief),
+            (Kind::CompactWatch, lasts.map(|time| time * 2), Round::First),
+            (Kind::HalfOpen, silence, of_silence),
+            (Kind::StallWatch, lasts, Round::Second),
+            (Kind::LagWatch { millis: BRIEF.as_millis() as u64 }, lasts, Round::Second),
         ] {
             let fault = Fault::Client(self.selecting(kind, &keys, skip));
             let planned = PlannedFault { start: start.clone(), fault, lasts };
-            self.add(Phase::Watching, form.deferred_if(is_deferred), vec![planned]);
+            self.add(Phase::Watching, round.deferred_if(is_deferred), planned);
         }
     }
 }

@@ -50,8 +50,8 @@ pub struct Finding {
 /// Returns the findings in the order of their times. `reference` is a run without faults.
 pub fn find(run: &RunRecord, reference: &RunRecord) -> Vec<Finding> {
     let mut all = Vec::new();
-    if let Some(kubernetes) = &run.kubernetes {
-        all.extend(controllers::find(run, kubernetes, reference));
+    if run.kubernetes.is_some() {
+        all.extend(controllers::find(run, reference));
     } else {
         all.extend(writes::repetitions(run, reference));
         all.extend(leases::losses(run, reference));

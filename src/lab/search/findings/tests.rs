@@ -25,6 +25,9 @@ fn only_a_write_after_a_lost_response_is_a_repetition() {
     assert!(suspicious("a Put! k 2; a Put k 3", "a Put k 2; a Put k 3").is_empty());
     assert_eq!(kinds("a Put k 2; a Put! k 3; b Put k 4; a Put other 5"), NONE);
     assert_eq!(suspicious("a Put k 2; a Put! k 3; a Put k 4", "a Put k 2"), NONE);
+    let mut withdrawn = sample("a Txn! k 2; a Txn k 3");
+    withdrawn.calls[1].is_deletion = true;
+    assert!(find(&withdrawn, &sample("a Txn k 2")).is_empty());
 }
 
 #[test]

@@ -25,6 +25,7 @@ fn is_repeated_anyway(run: &RunRecord, reference: &RunRecord, lost: &CallRecord)
 
 fn is_like(call: &CallRecord, other: &CallRecord) -> bool {
     (&call.client, &call.method, &call.keys) == (&other.client, &other.method, &other.keys)
+        && call.is_deletion == other.is_deletion
 }
 
 fn repetition(run: &RunRecord, lost: &CallRecord) -> Option<Finding> {
@@ -44,7 +45,7 @@ fn repetition(run: &RunRecord, lost: &CallRecord) -> Option<Finding> {
     let second = again.revision;
     let conclusion = match is_same {
         true => format!("the same request was applied twice, also at revision {second}"),
-        false => format!("if its write at revision {second} was a retry, that was applied twice"),
+        false => format!("it wrote that key again at revision {second}"),
     };
     let text = format!(
         "{client} got no response to its write of `{key}` at revision {first}; {conclusion}"

@@ -6,13 +6,10 @@ use bytes::Bytes;
 use serde_json::Value;
 
 use super::resource::Resource;
-use kvraft_control::call_record::CallRecord;
 use kvraft_kube_apiserver::REGISTRY;
 
 #[derive(Clone, Default)]
 pub struct KubernetesRecord {
-    /// Calls of the API server itself, without its housekeeping.
-    pub store_calls: Vec<CallRecord>,
     /// JSON of each object that has changed in the run and still exists, by its key.
     pub objects: BTreeMap<String, Bytes>,
     /// The `generateName` of each object that has had one, by its key.

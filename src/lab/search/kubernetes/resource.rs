@@ -40,7 +40,7 @@ pub struct Resource {
     /// Plural, such as `secrets`.
     name: String,
     /// Beginning of all its keys.
-    pub prefix: String,
+    prefix: String,
 }
 
 impl Resource {
@@ -66,15 +66,6 @@ impl Resource {
 
     pub fn name(&self) -> &str {
         &self.name
-    }
-
-    pub fn contains(&self, key: &str) -> bool {
-        key.starts_with(&self.prefix)
-    }
-
-    /// Returns true if the call is about this resource.
-    pub fn concerns(&self, call: &CallRecord) -> bool {
-        call.keys.iter().any(|key| self.contains(key))
     }
 
     /// Returns the object's name, after its namespace if it has one.

@@ -45,11 +45,12 @@ pub fn silences(run: &RunRecord) -> Vec<Silence<'_>> {
     of_fault.collect()
 }
 
-/// Returns true if the command has ended before a service noticed a silence, which it then did.
-pub fn has_ended_too_soon(run: &RunRecord) -> bool {
-    let is_late = |micros| run.offset(micros) + EXIT_TIME > run.lasted;
-    let of_services = |silence: &&Silence<'_>| run.services.contains(&silence.event.client);
-    silences(run).iter().filter(of_services).any(|it| it.noticed_micros.is_some_and(is_late))
+/// Returns the time at which a service has noticed a silence, if the test had not waited for that.
+pub fn noticed_after_the_test(run: &RunRecord) -> Option<u64> {
+    let of_services =
+        silences(run).into_iter().filter(|silence| run.services.contains(&silence.event.client));
+    let mut times = of_services.filter_map(|silence| silence.noticed_micros);
+    times.find(|micros| run.offset(*micros) + EXIT_TIME > run.lasted)
 }
 
 /// Waits until each service has noticed its silent watch, or should have.

@@ -7,10 +7,10 @@ use serde_json::{Value, json};
 
 use super::record::KubernetesRecord;
 use crate::catalogue::Setting;
-use crate::classification::{FailureKind, classify};
 use crate::findings::{EndState, cause, find};
 use crate::plan::PlannedKind;
 use crate::planner::Planner;
+use crate::questions::{Advice, Answer, Excuses, FailureKind};
 use crate::record::{Change, FaultRecord, RunRecord};
 use crate::scenarios::{assert_reads_back, describe, empty_scenario, with_steps};
 use kvraft_chaos::FaultId;
@@ -50,6 +50,7 @@ impl Run {
         self.0.calls.push(CallRecord {
             client: client.to_owned(),
             is_write: Verb::of(&method).is_some_and(Verb::is_write),
+            is_deletion: Verb::of(&method) == Some(Verb::Delete),
             fingerprint: method.name().bytes().map(u64::from).sum(),
             method,
             keys: vec![key.to_owned()],
@@ -106,12 +107,6 @@ impl Run {
         self.0.faults.push(FaultRecord { fired: true, span, of_client, ..Default::default() });
     }
 
-    /// Makes the last call one of the API server to the store.
-    fn move_beneath(&mut self) {
-        let call = self.0.calls.pop().unwrap();
-        self.0.kubernetes.as_mut().unwrap().store_calls.push(call);
-    }
-
     fn findings(&self, reference: &Run) -> Vec<String> {
         find(&self.0, &reference.0).into_iter().map(|finding| finding.text).collect()
     }
@@ -122,7 +117,7 @@ impl Run {
             nodes: 3,
             election: None,
             services,
-            has_stages: false,
+            is_of_suite: false,
             with_failover: BTreeSet::new(),
         };
         Planner::new(&self.0, setting, 1, allowed)
@@ -130,11 +125,12 @@ impl Run {
 
     fn plans(&self, allowed: &[PlannedKind]) -> Vec<String> {
         let mut planner = self.planner(allowed);
-        let described = std::iter::from_fn(|| planner.take_next()).map(|plan| {
-            let scenario = with_steps(&empty_scenario(3), plan.steps()).unwrap();
-            assert_reads_back(&scenario);
-            Vec::from_iter(scenario.steps.iter().map(describe)).join("; ")
-        });
+        let described =
+            (0..planner.rounds().count()).filter_map(|_| planner.take_next()).map(|plan| {
+                let scenario = with_steps(&empty_scenario(3), plan.steps()).unwrap();
+                assert_reads_back(&scenario);
+                Vec::from_iter(scenario.steps.iter().map(describe)).join("; ")
+            });
         described.collect()
     }
 }
@@ -165,11 +161,14 @@ fn reconciliation(services: &[&str]) -> Run {
 fn faults_aim_at_the_caches_and_writes_of_the_services() {
     let plans = reconciliation(&["operator"]).plans(&[]);
     let expected = [
-        "client lose-response operator --reset --prefix secrets/",
         "client compact-watch operator --deletions --prefix secrets/",
+        "client compact-watch operator --prefix pods/",
+        "client half-open operator --prefix pods/",
         "client lag-watch operator 1s --prefix secrets/ --count all --for 30m0s",
+        "client lose-response operator --reset --prefix pods/",
+        "client lose-response operator --reset --prefix secrets/",
     ];
-    assert_eq!(plans[..3], expected);
+    assert_eq!(Vec::from_iter(BTreeSet::from_iter(&plans[..6])), expected);
     let crash = "client lose-request operator --prefix pods/; \
                  service kill operator --for 500.0ms, after 1 create call by operator";
     assert!(plans.iter().any(|plan| plan == crash), "{plans:#?}");
@@ -228,10 +227,7 @@ fn a_leader_starts_first_and_its_renewal_hangs_whatever_its_lock_is() {
 #[test]
 fn an_outage_of_the_leader_first_waits_for_its_rival() {
     let plans = election(LEASE).plans(&[]);
-    for kind in ["client cut a", "client error a"] {
-        let first = plans.iter().find(|plan| plan.starts_with(kind)).unwrap();
-        assert!(first.ends_with("after 1 get call by b"), "{plans:#?}");
-    }
+    assert_eq!(plans[1], "client cut a --for 7.0s, after 1 get call by b");
 }
 
 #[test]
@@ -282,23 +278,6 @@ fn a_deletion_is_missed_at_the_end_of_a_watch_or_between_two() {
 }
 
 #[test]
-fn only_the_events_between_a_compaction_of_the_store_and_the_next_watch_are_missed() {
-    let mut run = Run::new();
-    run.store("app", "create", "secrets/default/web", json!({}));
-    run.call("kube-apiserver", Method::WatchEvents, "/registry/secrets/");
-    run.move_beneath();
-    run.store("app", "delete", "secrets/default/web", Value::Null);
-    run.store("app", "create", "pods/default/web", json!({}));
-    run.call("kube-apiserver", Method::WatchCancel, "/registry/secrets/").fault = FAULT;
-    run.move_beneath();
-    run.call("kube-apiserver", Method::Watch, "/registry/secrets/");
-    run.move_beneath();
-    run.store("app", "create", "secrets/default/other", json!({}));
-    let expected = "the deletion of default/web was never delivered to the watches of secrets";
-    assert_eq!(run.findings(&Run::new()), [expected]);
-}
-
-#[test]
 fn a_lag_and_its_duplicate_are_named() {
     let mut reference = Run::new();
     reference.write("operator", "create", "secrets/default/web-a", child("red"));
@@ -337,11 +316,13 @@ fn a_silent_watch_is_a_bug_only_if_the_service_had_time_to_notice() {
         run.fail_under("operator", Kind::HalfOpen);
         run.0.lasted = Duration::from_secs(20);
         let [finding] = &find(&run.0, &Run::new().0)[..] else { panic!("not one finding") };
-        (classify(&run.0, &run.0).unwrap(), finding.kind.as_str(), finding.suspicious)
+        let answer = Answer::of(&run.0, &Run::new().0, Excuses::default()).unwrap();
+        let is_slow = matches!(answer, Answer::Advice(Advice::SlowRecovery { .. }));
+        (is_slow, finding.kind.as_str(), finding.suspicious)
     };
-    assert_eq!(silenced(true, 45), (FailureKind::GaveUp, "watch-behind", false));
-    assert_eq!(silenced(true, 3), (FailureKind::WrongResult, "watch-behind", false));
-    assert_eq!(silenced(false, 65), (FailureKind::WrongResult, "watch-never-resumed", true));
+    assert_eq!(silenced(true, 45), (true, "watch-behind", false));
+    assert_eq!(silenced(true, 3), (false, "watch-behind", false));
+    assert_eq!(silenced(false, 65), (false, "watch-never-resumed", true));
 }
 
 #[test]
@@ -405,6 +386,7 @@ fn only_a_command_that_ends_at_its_own_failed_request_has_given_up() {
         run.0.exit_code = Some(1);
         let span = Some((0, run.now()));
         run.0.faults.push(FaultRecord { fired: true, span, ..Default::default() });
-        assert_eq!(classify(&run.0, &reference.0), Some(expected), "{user}, {is_repeated}");
+        let answer = Answer::of(&run.0, &reference.0, Excuses::default()).unwrap();
+        assert_eq!(answer.kind(&run.0), expected, "{user}, {is_repeated}");
     }
 }

@@ -1,8 +1,10 @@
 //! Plans for made-up programs.
 
 use std::cmp::Ordering;
+use std::collections::BTreeSet;
 
 use super::*;
+use crate::plan::BRIEF;
 use crate::record::sample;
 use crate::scenarios::{assert_reads_back, describe, empty_scenario, with_steps};
 
@@ -17,19 +19,31 @@ fn planner(reference: &RunRecord, seed: u64, allowed: &[&str]) -> Planner {
         nodes: 3,
         election,
         services: vec!["a".to_owned()],
-        has_stages: false,
+        is_of_suite: false,
         with_failover: BTreeSet::new(),
     };
     let allowed = PlannedKind::all().filter(|kind| allowed.contains(&kind.name()));
     Planner::new(reference, setting, seed, &Vec::from_iter(allowed))
 }
 
+fn first_round(planner: &mut Planner) -> Vec<String> {
+    let plans = std::iter::from_fn(|| planner.take_next());
+    let first = plans.take_while(|plan| plan.round == Round::First);
+    first.map(|plan| plan.faults[0].fault.to_string()).collect()
+}
+
+/// Takes each plan once.
+fn all_plans(planner: &mut Planner) -> Vec<Plan> {
+    (0..planner.rounds().count()).filter_map(|_| planner.take_next()).collect()
+}
+
 #[test]
-fn no_kind_runs_twice_before_each_has_run_once() {
-    let mut planner = planner(&sample(HOLDER), 1, &[]);
-    let all = BTreeSet::from_iter(planner.queue.iter().map(|plan| plan.kind().name()));
-    let first = (0..all.len()).map(|_| planner.take_next().unwrap().kind().name());
-    assert_eq!(BTreeSet::from_iter(first), all);
+fn no_kind_runs_twice_in_the_second_round_before_each_has_run_once() {
+    let mut plans = all_plans(&mut planner(&sample(HOLDER), 1, &[]));
+    plans.retain(|plan| plan.round == Round::Second);
+    let kinds = |plans: &[Plan]| BTreeSet::from_iter(plans.iter().map(|plan| plan.kind().name()));
+    let all = kinds(&plans);
+    assert_eq!(kinds(&plans[..all.len()]), all);
 }
 
 #[test]
@@ -49,23 +63,31 @@ fn a_test_with_a_lease_gets_slow_faults_only_after_it_has_passed_without_it() {
 }
 
 #[test]
-fn a_test_of_a_suite_first_gets_an_error_at_each_write_and_faults_of_nodes_last() {
-    let mut planner = planner(&sample(HOLDER), 1, &[]);
-    planner.setting.has_stages = true;
-    planner.refill();
-    let plans = Vec::from_iter(std::iter::from_fn(|| planner.take_next()));
-    let first = BTreeSet::from_iter(plans[..4].iter().map(|plan| plan.faults[0].fault.to_string()));
+fn each_distinct_write_loses_its_response_first_and_a_teardown_comes_last() {
+    let writes =
+        "a Put job/1 2; a Put job/2 3; a Txn job/1 4; a Txn job/1 5; a DeleteRange job/1 6";
+    let mut reference = sample(&format!("{writes}; a Range job/2 6; a DeleteRange all 7"));
+    reference.calls[3].shape = 1;
+    let first = BTreeSet::from_iter(first_round(&mut planner(&reference, 1, &[])));
     assert_eq!(
         Vec::from_iter(first),
         [
-            "client compact-watch a --key config/",
-            "client error a no-leader --method Put --key data",
-            "client error a no-leader --method Txn --key lock",
-            "client expire-leases a",
+            "client lose-response a --reset --method DeleteRange --prefix job/",
+            "client lose-response a --reset --method Put --prefix job/",
+            "client lose-response a --reset --method Txn --prefix job/",
+            "client lose-response a --reset --method Txn --prefix job/ --skip 1",
         ]
     );
-    let is_of_nodes = |plan: &Plan| matches!(plan.kind(), PlannedKind::Store(_));
-    assert!(plans.is_sorted_by_key(is_of_nodes) && plans.iter().any(is_of_nodes));
+    let plans = all_plans(&mut planner(&reference, 1, &["error", "lose-response"]));
+    let is_of_teardown = |plan: &Plan| plan.faults[0].fault.to_string().contains("--key all");
+    assert!(plans.is_sorted_by_key(is_of_teardown) && plans.iter().any(is_of_teardown));
+}
+
+#[test]
+fn the_first_round_has_a_limit_and_is_never_empty() {
+    let writes = Vec::from_iter((1..=40).map(|length| format!("a Put {} 2", "k".repeat(length))));
+    assert_eq!(first_round(&mut planner(&sample(&writes.join(";")), 1, &[])).len(), 32);
+    assert_eq!(first_round(&mut planner(&sample("a Range k 1"), 1, &[])).len(), 1);
 }
 
 #[test]
@@ -75,7 +97,7 @@ fn every_plan_reads_back_from_its_file_and_every_kind_runs_alone() {
     planner.setting.with_failover.insert("a".to_owned());
     planner.refill();
     let mut alone = BTreeSet::new();
-    while let Some(plan) = planner.take_next() {
+    for plan in all_plans(&mut planner) {
         assert_reads_back(&with_steps(&empty_scenario(3), plan.steps()).unwrap());
         alone.extend((plan.faults.len() == 1).then(|| plan.faults[0].fault.kind().name()));
     }
@@ -85,15 +107,13 @@ fn every_plan_reads_back_from_its_file_and_every_kind_runs_alone() {
 }
 
 #[test]
-fn faults_that_change_what_a_client_may_believe_come_first_with_any_seed() {
-    let reference = sample(HOLDER);
+fn the_first_round_is_the_same_with_any_seed() {
     for seed in 0..20 {
-        let mut planner = planner(&reference, seed, &[]);
-        let first = (0..8).map(|_| describe(&planner.take_next().unwrap().steps()[0]));
-        let first: Vec<_> = first.collect();
-        for fault in ["expire-leases a", "cut a --for 3.0s, after 1 Txn call by a", "pause a"] {
-            assert!(first.iter().any(|it| it.contains(fault)), "{fault}: {first:#?}");
-        }
+        let first = first_round(&mut planner(&sample(HOLDER), seed, &[]));
+        let kinds = Vec::from_iter(first.iter().map(|fault| fault.split(' ').nth(1).unwrap()));
+        let of_lease = "pause pause pause cut expire-leases";
+        let others = "compact-watch lose-response lose-response half-open";
+        assert_eq!(kinds.join(" "), format!("{of_lease} {others}"));
     }
 }
 
@@ -109,7 +129,7 @@ fn only_holders_that_are_independent_of_each_other_are_equally_early() {
         let calls = HOLDER.replacen("Txn lock 2 7", &calls, 1) + "; b LeaseKeepAlive - 5 8";
         let planner = planner(&sample(&calls), 1, &["expire-leases"]);
         let plan = |client| planner.queue.iter().find(|it| it.client == client).unwrap();
-        let order = plan("a").variant.is_deferred.cmp(&plan("b").variant.is_deferred);
+        let order = plan("a").round.cmp(&plan("b").round);
         assert_eq!(order, expected, "{first}, {second}");
     }
 }
@@ -120,32 +140,29 @@ fn a_long_lease_is_revoked_in_place_of_its_expiry() {
     reference.calls.iter_mut().filter(|call| call.ttl > 0).for_each(|call| call.ttl = 60);
     let mut planner = planner(&reference, 1, &["expire-leases"]);
     assert_eq!(planner.take_next().unwrap().faults[0].fault.kind().name(), "revoke-leases");
-    assert_eq!(planner.remaining(), 0);
+    assert_eq!(planner.rounds().count(), 0);
 }
 
 #[test]
 fn a_client_that_also_has_a_short_lease_loses_that_one() {
     let mut reference = sample(&format!("a LeaseGrant - 1 9; a Txn info 1 9; {HOLDER}"));
     reference.calls[0].ttl = 60;
-    assert_eq!(planner(&reference, 1, &["expire-leases"]).remaining(), 0);
+    assert_eq!(planner(&reference, 1, &["expire-leases"]).rounds().count(), 0);
     let first = planner(&reference, 1, &["cut"]).take_next().unwrap();
     assert!(describe(&first.steps()[0]).contains("after 2 Txn calls by a"));
 }
 
 #[test]
-fn a_new_call_during_recovery_gets_a_second_fault_and_coverage_counts_what_fired() {
-    let reference = sample("a Put k 2; a Put k 3");
-    let mut planner = planner(&reference, 1, &["lose-response", "refuse"]);
-    let plan = planner.take_next().unwrap();
-    let mut run = sample("a Put! k 2; a Range k 2; a Put k 3; a Put k 4");
-    run.faults.push(sample_fault());
-    planner.learn(plan, &run);
-    let sequence = planner.queue.iter().find(|plan| plan.faults.len() == 2).unwrap();
-    assert_eq!(sequence.variant.form, Form::InNewRecovery);
-    assert!(describe(&sequence.steps()[1]).ends_with("after 1 Range call by a"));
-    let coverage = Coverage::of([&planner]);
-    assert_eq!(coverage.phases.iter().map(|it| it.tried).sum::<usize>(), 1);
-    assert_eq!(coverage.untried_kinds, ["refuse"]);
+fn a_first_plan_that_misses_gets_one_more_run_and_coverage_counts_what_fired() {
+    let mut planner = planner(&sample("a Put k 2"), 1, &["lose-response"]);
+    let mut missed = sample("a Put k 2");
+    missed.faults.push(Default::default());
+    for expected in [Round::First, Round::First, Round::Second] {
+        let plan = planner.take_next().unwrap();
+        assert_eq!(plan.round, expected);
+        planner.learn(plan, &missed);
+    }
+    assert_eq!(Coverage::of([&planner]).untried_kinds, ["lose-response"]);
 }
 
 #[test]
@@ -156,7 +173,7 @@ fn a_run_that_its_fault_has_missed_becomes_the_reference_unless_it_was_cut_short
         let mut run = sample(calls);
         run.faults.push(Default::default());
         planner.learn(plan, &run);
-        assert!(planner.remaining() > 0 && planner.queue.iter().all(|it| it.client == writer));
+        assert!(planner.rounds().count() > 0 && planner.queue.iter().all(|it| it.client == writer));
     }
 }
 
@@ -165,11 +182,9 @@ fn sample_fault() -> crate::record::FaultRecord {
 }
 
 #[test]
-fn errors_come_in_a_row_and_in_a_recovery_and_half_open_ends_the_first_round() {
-    let mut planner = planner(&sample(HOLDER), 1, &["expire-leases", "error", "half-open", "rate"]);
-    let [expiry, errors, _, last] = [(); 4].map(|()| planner.take_next().unwrap());
-    assert!(describe(&errors.steps()[0]).contains("--count 3"));
-    assert_eq!(last.kind().name(), "half-open");
+fn a_call_that_only_a_recovery_makes_gets_an_error() {
+    let mut planner = planner(&sample(HOLDER), 1, &["expire-leases", "error"]);
+    let expiry = planner.take_next().unwrap();
     let mut run = sample(&format!("{HOLDER}; a LeaseGrant - 6 8"));
     run.faults.push(sample_fault());
     run.faults[0].span = Some((run.calls[1].ended_micros, run.ended_micros()));
@@ -180,5 +195,5 @@ fn errors_come_in_a_row_and_in_a_recovery_and_half_open_ends_the_first_round() {
 #[test]
 fn a_client_that_watches_its_own_writes_gets_a_compaction() {
     let calls = sample("a Watch k 1; a Put k 2; a WatchEvents k 2; a Put k 3");
-    assert_eq!(planner(&calls, 1, &["compact-watch"]).remaining(), 1);
+    assert_eq!(planner(&calls, 1, &["compact-watch"]).rounds().count(), 1);
 }

@@ -24,7 +24,7 @@ fn failed(kind: Kind, calls: &str, seconds: f64, message: &str) -> RunRecord {
 }
 
 fn answer_to(run: &RunRecord) -> Answer {
-    answer(run, &sample("a Put k 2")).unwrap()
+    Answer::of(run, &sample("a Put k 2"), Excuses::default()).unwrap()
 }
 
 fn slow(test_waited: f64, program_needed: f64) -> Answer {
@@ -88,6 +88,7 @@ fn a_recovery_redoes_what_was_broken() {
         (NO_LEADER, "a Put! k 2; a Range k 1; a Range k 1", 2.5, Answer::NoRecovery),
         (NO_LEADER, "a Put! k 2; a Range k 1; a Put other 2", 2.5, Answer::NoRecovery),
         (NO_LEADER, "a Put! k 2; a Put! j 2; a Put k 2", 2.5, Answer::NoRecovery),
+        (NO_LEADER, "a Put! k 2; a Range k 1; a DeleteRange k 2", 2.5, Answer::NoRecovery),
         // These writes went on all the time.
         (NO_LEADER, "a Put! k 2; a Put k 2; a Put k 3; a Put k 4", 3.5, Answer::NoRecovery),
         (Kind::CompactWatch, "a WatchCancel! k 1; a Range k 1; a Watch k 1", 2.5, slow(1.5, 2.0)),
@@ -105,6 +106,38 @@ fn no_recovery_excuses_a_crash_or_a_finding() {
     let mut crashed = failed(NO_LEADER, "a Put! k 2; a Put k 2", 1.5, "nil dereference");
     assert_eq!(answer_to(&crashed), slow(0.5, 1.0));
     crashed.first_failure.source = FailureSource::Crash;
+    crashed.first_failure.crash = Some("panic: nil dereference".to_owned());
     assert_eq!(answer_to(&crashed), Answer::Bug);
     assert_eq!(answer_to(&failed(RESET, "a Put! k 2; a Put k 3", 2.05, "EOF")), Answer::Bug);
+}
+
+#[test]
+fn a_program_that_keeps_retrying_with_a_dead_lease_has_neither_given_up_nor_an_excuse() {
+    let excuses = Excuses { revocation: true, half_open: true };
+    for (attempts, expected) in [(4, Answer::GaveUp), (5, Answer::NoRecovery)] {
+        let calls = vec!["a Put k 2 7"; attempts].join(";");
+        let mut run = failed(Kind::RevokeLeases, &calls, attempts as f64 + 0.05, "lease not found");
+        for call in &mut run.calls {
+            call.error = Some("etcdserver: requested lease not found".to_owned());
+            call.is_applied = false;
+        }
+        assert_eq!(Answer::of(&run, &sample("a Put k 2"), excuses), Some(expected));
+    }
+}
+
+#[test]
+fn the_cause_and_its_calls_show_a_retry_that_has_failed_its_comparison() {
+    let calls = "a Txn! claim 2; a Range other 2; a Put log 3; a Range job 3; a Txn claim 3";
+    let mut run = failed(RESET, calls, 5.05, "the job is taken");
+    run.calls[0].has_comparison_held = Some(true);
+    run.calls[4].has_comparison_held = Some(false);
+    run.calls[4].is_applied = false;
+    assert_eq!(
+        recovery::describe(&run).unwrap(),
+        "a's Txn of `claim` took effect, but got no response, \
+         and the comparison of its retry failed"
+    );
+    let lines = crate::timeline::decisive_calls(&run, None);
+    assert!(lines[0].contains("Txn claim → comparison held, revision 2, response withheld"));
+    assert!(lines[2].contains("Txn claim → comparison failed"), "{lines:?}");
 }

@@ -3,17 +3,14 @@
 //! Tests are flaky, and a search makes hundreds of runs. So a failure counts only if a fault has
 //! fired, the test still passes without faults, and the failure comes again with them. Each sign of
 //! flakiness raises the number of runs that must agree.
-//!
-//! Outside of a suite, a hang, a failure under `half-open` and a very slow failure are examined
-//! only when the search ends, so that they hide no quicker one.
 
 use std::time::Duration;
 
 use super::{Halt, Next, Search, Step};
 use crate::assessment::{Assessment, Doubt};
-use crate::classification::FailureKind;
 use crate::complaint::complaints;
 use crate::findings::{Finding, FindingKind};
+use crate::questions::FailureKind;
 use crate::record::RunRecord;
 use crate::reduction;
 use crate::runner::{Progress, RunName, RunRequest, Runner};
@@ -30,7 +27,7 @@ const MAX_DOUBTS: u32 = 4;
 /// so has many chances to fail twice by accident.
 const SHORT_FAILURE: Duration = Duration::from_secs(2);
 
-/// Time beyond its usual one after which a test of a suite has hung again.
+/// Time beyond its usual one after which a test has hung again.
 const REPEATED_HANG: Duration = Duration::from_secs(5);
 
 /// Run without faults that has failed.
@@ -65,14 +62,6 @@ impl<R: Runner> Search<'_, '_, R> {
         }
     }
 
-    /// Counts the failures that the search has not come back to.
-    pub(super) fn give_up_postponed(&mut self) -> Result<(), R::Error> {
-        let postponed = std::mem::take(&mut self.postponed);
-        postponed
-            .into_iter()
-            .try_for_each(|(index, request, run)| self.count_unfinished(index, &request, run))
-    }
-
     pub(super) fn count_unfinished(
         &mut self,
         index: usize,
@@ -97,7 +86,7 @@ impl<R: Runner> Search<'_, '_, R> {
             scenario: request.scenario.clone(),
             findings: self.findings(index, &run),
             failure: self.cases[index].classify(&run),
-            advice: self.cases[index].advice(&run, self.results.options),
+            advice: self.cases[index].advice(&run),
             run,
             ..ShownRun::default()
         }
@@ -182,7 +171,9 @@ impl<R: Runner> Search<'_, '_, R> {
             if reproduced.runs - reproduced.failures > ALLOWED_MISSES {
                 return Ok(Assessment::Unconfirmed(Doubt::NotRepeated));
             }
-            let run = self.repeat(shown.case, &shown.scenario, kind, &mut reproduced).await?;
+            let run = self
+                .repeat(shown.case, &shown.scenario, kind, shown.may_recover(), &mut reproduced)
+                .await?;
             shown.repeated_headlines.extend(run.map(|run| complaints(&run).remove(0).headline));
         }
         shown.reproduced = Some(reproduced);
@@ -221,7 +212,10 @@ impl<R: Runner> Search<'_, '_, R> {
     ) -> Step<Assessment, R> {
         let index = shown.case;
         let has_control = self.cases[index].baseline.as_ref().is_some_and(|it| it.has_control);
-        if !has_control && shown.findings.iter().any(|finding| finding.suspicious) {
+        // No run without faults loses a response.
+        let may_be_usual =
+            |finding: &Finding| finding.suspicious && finding.kind != FindingKind::AppliedTwice;
+        if !has_control && shown.findings.iter().any(may_be_usual) {
             shown.findings.clear();
             *failed_control = self.control(index, 1).await?;
             if failed_control.is_some() {
@@ -274,14 +268,15 @@ impl<R: Runner> Search<'_, '_, R> {
         index: usize,
         scenario: &Scenario,
         kind: FailureKind,
+        may_recover: bool,
         reproduced: &mut Reproduced,
     ) -> Step<Option<RunRecord>, R> {
         let name = RunName::Repetition { number: reproduced.runs + 1 };
         let mut request = self.cases[index].request(name, scenario.clone());
-        // The first failure has shown that the program does not recover.
-        request.hold = Duration::ZERO;
-        if let (FailureKind::Hang, Some(_), Some(usual)) = (kind, &request.test, &request.reference)
-        {
+        if !may_recover {
+            request.hold = Duration::ZERO;
+        }
+        if let (FailureKind::Hang, Some(usual)) = (kind, &request.reference) {
             let faults: Duration = scenario.steps.iter().filter_map(|step| step.lasts).sum();
             request.timeout = request.timeout.min(usual.lasted * 2 + faults + REPEATED_HANG);
         }
@@ -299,7 +294,7 @@ impl<R: Runner> Search<'_, '_, R> {
         let failure = self.cases[index].classify(run);
         run.has_fired()
             && failure.is_some_and(|failure| has_given_up(failure) == has_given_up(kind))
-            && self.cases[index].advice(run, self.results.options).is_none()
+            && self.cases[index].advice(run).is_none()
     }
 
     /// Removes the steps without which the shown failure still occurs, and repeats the rest.
@@ -312,7 +307,8 @@ impl<R: Runner> Search<'_, '_, R> {
         let scenario = reduction::reduce(scenario.clone(), self).await?;
         let mut reproduced = self.results.shown.reproduced.unwrap_or_default();
         while reproduced.runs < self.results.options.repeat {
-            self.repeat(index, &scenario, kind, &mut reproduced).await?;
+            let may_recover = self.results.shown.may_recover();
+            self.repeat(index, &scenario, kind, may_recover, &mut reproduced).await?;
             self.results.shown.reproduced = Some(reproduced);
         }
         Ok(())

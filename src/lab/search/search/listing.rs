@@ -1,15 +1,11 @@
 //! The runs that name the tests of a suite.
 
-use std::cell::Cell;
 use std::collections::BTreeSet;
-use std::rc::Rc;
-
-use tokio::time::Instant;
 
 use super::{Halt, Search, Step};
 use crate::assessment::Skip;
 use crate::case::{Case, Given};
-use crate::record::RunRecord;
+use crate::record::{Outcome, RunRecord};
 use crate::runner::{Progress, RunName, RunRequest, Runner};
 use kvraft_suite::{TestId, is_name_of, single_tests};
 use kvraft_types::Random;
@@ -17,13 +13,13 @@ use kvraft_types::Random;
 /// Test, and the reason to skip it if its listing has shown one.
 pub(super) type Listed = (TestId, Option<Skip>);
 
+fn has_broken_off(run: &RunRecord) -> bool {
+    run.exit_code.is_none() || run.first_failure.crash.is_some()
+}
+
 impl<'a, R: Runner> Search<'a, '_, R> {
     /// Returns the suite's tests in random order, or `None` if the runner cannot name them.
-    pub(super) async fn list_tests(
-        &mut self,
-        given: &Given,
-        halfway: Option<Instant>,
-    ) -> Step<Option<Vec<Listed>>, R> {
+    pub(super) async fn list_tests(&mut self, given: &Given) -> Step<Option<Vec<Listed>>, R> {
         let options = self.results.options;
         let parts = match &options.packages[..] {
             [] => vec![None],
@@ -34,28 +30,21 @@ impl<'a, R: Runner> Search<'a, '_, R> {
         // Run that explains a suite without tests: the last one that has failed, or else the first.
         let mut shown = None;
         for package in parts {
-            let limit =
-                if package.is_some() { Rc::new(Cell::new(halfway)) } else { self.limit.clone() };
-            if limit.get().is_some_and(|limit| Instant::now() >= limit) {
-                self.results.unlisted += 1;
-                continue;
-            }
-            let case = Case::new((0, given), None, options, limit);
+            let case = Case::new((0, given), None, options, self.limit.clone());
             let request = RunRequest {
                 test: package.clone(),
                 ..case.request_without_faults(RunName::Listing)
             };
             let run = self.jobs.run_quietly(&request).await?;
-            self.results.unlisted += usize::from(run.is_cut);
+            if run.is_cut {
+                return Err(Halt::TimeUp);
+            }
             self.results.has_connected |= !run.clients.is_empty();
             tests.extend(self.take_listing(package, &run));
             failed.extend(run.failed_tests().map(|(test, _)| test.clone()));
             if shown.is_none() || !run.has_passed() {
                 shown = Some((request, run));
             }
-        }
-        if self.listed.is_empty() && self.results.unlisted > 0 {
-            return Err(Halt::TimeUp);
         }
         if let Some((request, run)) = shown.filter(|_| self.listed.is_empty()) {
             self.show_without_faults(&request, &run)?;
@@ -78,15 +67,10 @@ impl<'a, R: Runner> Search<'a, '_, R> {
             _ => &[],
         };
         self.listed.extend(results.iter().map(|it| it.id.clone()));
-
-        // Go's own tests run in their listing. Ginkgo's specs, whose names have spaces, do not.
-        let is_idle = package.is_some() && run.has_passed() && run.clients.is_empty();
-        let skip = |test: &TestId| (is_idle && !test.name.contains(' ')).then_some(Skip::NoCall);
-        let singles = BTreeSet::from_iter(single_tests(results).map(|it| &it.id));
-        let mut tests = Vec::from_iter(singles.into_iter().map(|it| (it.clone(), skip(it))));
+        let singles = BTreeSet::from_iter(single_tests(results).map(|result| &result.id));
+        let mut tests = Vec::from_iter(singles.into_iter().map(|test| (test.clone(), None)));
         // The package stands for the tests that it has not reached.
-        let has_broken_off = !is_complete || run.exit_code.is_none();
-        if (has_broken_off && !run.is_cut) || run.first_failure.crash.is_some() {
+        if !is_complete || has_broken_off(run) {
             tests.extend(package.map(|it| (it, Some(Skip::FailsWithoutFaults))));
         }
         tests
@@ -96,12 +80,44 @@ impl<'a, R: Runner> Search<'a, '_, R> {
         let Some(name) = &given.1.scenario.test else {
             return tests.iter().for_each(|test| self.add_test(given, test.clone()));
         };
-        let named = self.listed.iter().filter(|test| is_name_of(name, &test.to_string()));
-        let test = match named.min_by_key(|test| test.class.len()) {
-            Some(test) => (test.clone(), None),
+        // Go lists no subtests, so the name may go on after that of a listed test.
+        let ends = name.rmatch_indices('/').map(|(end, _)| end);
+        let named = [name.len()].into_iter().chain(ends).find_map(|end| {
+            let (parent, subtest) = name.split_at(end);
+            let named = self.listed.iter().filter(|test| is_name_of(parent, &test.to_string()));
+            let test = named.min_by_key(|test| test.class.len())?;
+            let has_subtests = subtest.is_empty() || !self.results.options.packages.is_empty();
+            has_subtests.then(|| TestId { name: test.name.clone() + subtest, ..test.clone() })
+        });
+        let test = match named {
+            Some(test) => (test, None),
             None => (TestId { name: name.clone(), ..TestId::default() }, Some(Skip::NotInSuite)),
         };
         self.add_test(given, test);
+    }
+
+    /// Replaces a test of Go with the subtests that its first run has shown, if there are any.
+    pub(super) fn split_into_subtests(&mut self, index: usize, run: &RunRecord) -> bool {
+        let Case { test, position_of_given, given, is_whole, .. } = &self.cases[index];
+        let Some(Ok(results)) = &run.results else { return false };
+        let is_subtest =
+            |other: &&TestId| other.parents().any(|parent| Some(&parent) == test.as_ref());
+        let subtests =
+            Vec::from_iter(single_tests(results).map(|result| &result.id).filter(is_subtest));
+        if *is_whole || subtests.is_empty() || run.outcome() == Outcome::NeverConnected {
+            return false;
+        }
+        let given = (*position_of_given, *given);
+        self.listed.extend(results.iter().map(|result| result.id.clone()));
+        subtests.into_iter().for_each(|test| self.add_test(given, (test.clone(), None)));
+        if has_broken_off(run) {
+            // The test stands for the subtests that it has not reached.
+            self.finish(index, Skip::FailsWithoutFaults);
+        } else {
+            self.cases.swap_remove(index);
+            self.results.cases.swap_remove(index);
+        }
+        true
     }
 
     fn add_test(&mut self, given: (usize, &'a Given), (test, skip): Listed) {

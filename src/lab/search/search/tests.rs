@@ -169,23 +169,6 @@ fn an_accepted_failure_stays_in_the_results_and_the_next_one_is_found() {
 }
 
 #[test]
-fn a_slow_failure_is_confirmed_last_and_hides_no_quick_one() {
-    let options = options(2);
-    for (exit_code, reported) in [(0, FailureKind::Hang), (1, FailureKind::WrongResult)] {
-        let (results, log) = search_with(&options, |request, _| {
-            let exit_code = match request.scenario.steps.first() {
-                Some(step) if step.text.contains("lose-response") => None,
-                step => Some(step.map_or(0, |_| exit_code)),
-            };
-            RunRecord { exit_code, ..fired(request, CALLS, 0) }
-        });
-        assert_eq!(log[1..4], ["run 1 of 2", "run 2 of 2", "again without faults"]);
-        assert_eq!(results.shown.failure, Some(reported));
-        assert_eq!(results.unconfirmed.runs(), exit_code as u32);
-    }
-}
-
-#[test]
 fn a_suite_fails_if_most_tests_fail_alone_and_with_their_parent() {
     let options = SearchOptions { runs_single_tests: true, ..options(4) };
     let names = ["TestA", "TestB", "TestB/x", "TestB/y", "TestB/z"];
@@ -204,7 +187,7 @@ fn passed(name: &str) -> TestResult {
 }
 
 #[test]
-fn a_test_gets_runs_for_its_calls_and_not_for_its_speed() {
+fn a_test_gets_runs_for_its_writes_and_not_for_its_speed() {
     let options = SearchOptions { runs_single_tests: true, ..options(6) };
     let (results, log) = search_with(&options, |request, _| {
         let is_slow = request.scenario.test.as_deref() == Some("slow");
@@ -251,28 +234,28 @@ fn suite(runs: u32) -> SearchOptions {
 }
 
 #[test]
-fn the_time_is_a_limit_and_a_search_that_has_tested_almost_nothing_does_not_pass() {
+fn a_search_passes_only_after_its_first_round_and_says_how_long_that_takes() {
     let names = Vec::from_iter((0..20).map(|number| number.to_string()));
     let names = Vec::from_iter(names.iter().map(String::as_str));
-    for (seconds, verdict, is_time_up) in [
-        (1, Verdict::NotTested, true),
-        (8, Verdict::NotTested, true),
-        (60, Verdict::Passed, true),
-        (200, Verdict::Passed, false),
-    ] {
+    let search_for = |seconds, runs| {
         let time = Duration::from_secs(seconds);
-        let options = SearchOptions { time: Some(time), ..suite(1000) };
+        let options = SearchOptions { time: Some(time), ..suite(runs) };
         let began = RefCell::new(Vec::new());
         let (results, _) = search_with(&options, |request, _| {
             began.borrow_mut().push(Instant::now());
-            if request.test.is_none() { listing(&names) } else { fired(request, CALLS, 0) }
+            let calls = "a Put j 2; a Put k 3";
+            if request.test.is_none() { listing(&names) } else { fired(request, calls, 0) }
         });
-        assert_eq!(
-            (results.verdict(), results.time_up.is_some()),
-            (verdict, is_time_up),
-            "{seconds}"
-        );
         assert!(began.borrow().iter().all(|start| *start < began.borrow()[0] + time));
+        (results.verdict(), results.unfinished_round)
+    };
+    assert_eq!(search_for(1, 1000).0, Verdict::NotTested);
+    for (seconds, runs) in [(8, 1000), (60, 1000), (125, 1000), (1000, 39)] {
+        let (verdict, needed) = search_for(seconds, runs);
+        let needed = needed.unwrap();
+        assert_eq!((verdict, needed.runs), (Verdict::NotTested, 40), "{seconds}");
+        assert!(needed.minutes <= 6, "{seconds}: {}", needed.minutes);
+        assert_eq!(search_for(needed.minutes * 60, needed.runs).0, Verdict::Passed);
     }
 }
 
@@ -399,5 +382,23 @@ fn a_package_that_cannot_list_its_tests_stops_no_other() {
     });
     let skipped = results.cases.iter().filter(|it| it.skip == Some(Skip::FailsWithoutFaults));
     assert!(skipped.map(|it| it.test.as_deref()).eq([Some("broken")]));
+    assert_eq!(results.verdict(), Verdict::Passed);
+}
+
+#[test]
+fn a_test_of_go_gives_way_to_the_subtests_of_its_first_run() {
+    let packages = vec!["shop".to_owned()];
+    let options = SearchOptions { runs_single_tests: true, packages, ..options(3) };
+    let (results, log) = search_with(&options, |request, _| {
+        let names: &[_] = match request.test.as_ref().unwrap().name.as_str() {
+            "" => &["TestA", "TestB"],
+            "TestA" => &["TestA", "TestA/x", "TestA/y"],
+            name => &[name],
+        };
+        RunRecord { results: listing(names).results, ..fired(request, CALLS, 0) }
+    });
+    let tests = BTreeSet::from_iter(results.cases.iter().filter_map(|case| case.test.as_deref()));
+    assert_eq!(Vec::from_iter(tests), ["TestA/x", "TestA/y", "TestB"]);
+    assert_eq!(log.iter().filter(|line| line.starts_with("TestB: without")).count(), 1);
     assert_eq!(results.verdict(), Verdict::Passed);
 }

@@ -6,6 +6,7 @@
 
 mod output;
 mod package;
+mod run_flag;
 
 use std::ffi::OsString;
 use std::os::unix::fs::PermissionsExt;

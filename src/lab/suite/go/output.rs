@@ -39,11 +39,13 @@ struct Test {
     output: String,
 }
 
-/// Returns the results of the run of `test`. Only a listing has the tests that were skipped. Each
+/// Returns the results of the run of `test`. A listing also has the tests that have not run. Each
 /// spec in Ginkgo's report `specs` counts as a subtest of the test that has run the suite.
 pub fn results(test: &TestId, output: &str, specs: &Path) -> Result<Vec<TestResult>, ResultsError> {
     let id = |name: String| TestId { name, ..test.clone() };
-    let mut results = Vec::new();
+    let listed = output.lines().filter(|line| test.is_package() && is_go_name(line));
+    let mut results =
+        Vec::from_iter(listed.map(|name| TestResult { id: id(name.to_owned()), failure: None }));
     for (name, Test { state, output }) in tests(output) {
         let has_specs = output.contains(SUITE_BEGINS) && specs.exists();
         let mut failure = match state {

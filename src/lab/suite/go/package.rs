@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::{env, fs, io};
 
+use super::run_flag::RunFlag;
 use crate::test_id::{TestId, go_pattern, is_go_name, spec_pattern};
 use kvraft_advice::quote;
 
@@ -60,14 +61,24 @@ impl Package {
         })
     }
 
+    fn selection(&self) -> RunFlag<'_> {
+        // `go test` passes the flag on in this form.
+        let mut values = self.arguments.iter().filter_map(|word| word.strip_prefix("-test.run="));
+        RunFlag::new(values.next_back().unwrap_or_default())
+    }
+
     /// Returns the shell command that runs `test`, or lists all. Ginkgo reports to `specs`.
     pub fn command(&self, test: &TestId, specs: &Path) -> String {
         let mut flags = vec![("test.v", "true".to_owned())];
-        if !test.is_package() {
-            let name = test.name.as_str();
-            let spec = name.split_once('/').filter(|_| !is_go_name(name));
-            flags.push(("test.run", go_pattern(spec.map_or(name, |(parent, _)| parent))));
-            flags.extend(spec.map(|(_, spec)| ("ginkgo.focus", spec_pattern(spec))));
+        let name = test.name.as_str();
+        if let Some((parent, spec)) = name.split_once('/').filter(|_| !is_go_name(name)) {
+            flags.push(("test.run", go_pattern(parent)));
+            flags.push(("ginkgo.focus", spec_pattern(spec)));
+        } else if !test.is_package() {
+            flags.push(("test.run", self.selection().pattern_for(name)));
+        } else if !self.uses_ginkgo {
+            // Only a dry run of their test names Ginkgo's specs.
+            flags.push(("test.list", self.selection().of_top_level()));
         }
         if self.uses_ginkgo {
             flags.push(("ginkgo.junit-report", specs.to_string_lossy().into_owned()));

@@ -3,20 +3,18 @@
 //! A controller must cope with most of these, so they only explain a failure. It is suspicious that
 //! a watch never resumes, or that a former leader still writes.
 
-mod beneath;
 mod leaders;
 mod watches;
 
 use std::collections::BTreeMap;
 
 use super::{Finding, FindingKind, MAX_FINDINGS};
-use crate::kubernetes::record::KubernetesRecord;
 use crate::kubernetes::request::{describe, resource};
 use crate::kubernetes::resource::Resource;
 use crate::record::{Change, RunRecord};
 use kvraft_control::call_record::CallRecord;
 
-pub fn find(run: &RunRecord, seen: &KubernetesRecord, reference: &RunRecord) -> Vec<Finding> {
+pub fn find(run: &RunRecord, reference: &RunRecord) -> Vec<Finding> {
     let patterns = [
         watches::lags(run),
         watches::missed_events(run, reference),
@@ -24,7 +22,6 @@ pub fn find(run: &RunRecord, seen: &KubernetesRecord, reference: &RunRecord) -> 
         watches::abandoned(run, reference),
         leaders::overlaps(run, reference),
         failed_writes(run),
-        beneath::find(run, seen),
         surplus_objects(run, reference),
     ];
     patterns.into_iter().flat_map(|findings| findings.into_iter().take(MAX_FINDINGS)).collect()

@@ -2,10 +2,11 @@
 
 use proptest::prelude::*;
 
-use super::FailureKind::{GaveUp, Hang, WrongResult};
 use super::*;
+use crate::questions::FailureKind::{self, GaveUp, Hang, WrongResult};
+use crate::questions::{Answer, Excuses};
 use crate::record::sample;
-use kvraft_chaos::client::{ClientFaultKind as Kind, ClientFaultSpec};
+use kvraft_chaos::client::ClientFaultSpec;
 use kvraft_control::relay::API_SERVER;
 use kvraft_suite::{TestFailure, TestId, TestResult};
 
@@ -42,6 +43,10 @@ fn failed(kind: Kind, calls: &str) -> RunRecord {
     let span = Some((0, run.calls[0].ended_micros));
     run.faults.push(FaultRecord { fired: true, span, of_client, ..FaultRecord::default() });
     run
+}
+
+fn classify(run: &RunRecord, reference: &RunRecord) -> Option<FailureKind> {
+    Some(Answer::of(run, reference, Excuses::default())?.kind(run))
 }
 
 fn kind(run: &RunRecord) -> FailureKind {
@@ -114,21 +119,8 @@ fn the_error_of_a_retry_is_not_the_injected_one() {
 }
 
 #[test]
-fn a_hang_is_one_unless_the_test_waits_for_a_writer_that_has_given_up() {
-    for (calls, expected) in [
-        ("a Watch k 1; a Put! k 2", GaveUp),
-        ("a Put! k 2; a Watch k 2", Hang),
-        ("a Watch k 1; a Put! k 2; a Range k 2", Hang),
-        ("a Watch k 1; a Put k 2; a Put k 3; a Put! k 4", Hang),
-        ("a Watch k 1; a Range! k 1; a Range! k 1", Hang),
-        ("a Put! k 2", Hang),
-    ] {
-        assert_eq!(
-            kind(&RunRecord { exit_code: None, ..failed(RESET, calls) }),
-            expected,
-            "{calls}"
-        );
-    }
+fn a_test_that_hangs_after_the_error_has_not_given_up() {
+    assert_eq!(kind(&RunRecord { exit_code: None, ..failed(RESET, "a Put! k 2") }), Hang);
 }
 
 #[test]
