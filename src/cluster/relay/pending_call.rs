@@ -105,8 +105,8 @@ impl PendingCall {
         let is_write = !call.writes.is_empty();
         client.traffic.borrow_mut().writes += u64::from(is_write);
         // A write that has changed nothing is not the commit that the fault waits for.
-        let claim =
-            claim.filter(|_| !is_write || effect_of(&call.method, response) != Effect::Nothing);
+        let is_awaited = || !is_write || effect_of(&call.method, response) != Effect::Nothing;
+        let claim = if claim.is_some() && is_awaited() { claim } else { None };
         let Some(mut claim) = claim else {
             record.record.iter_mut().for_each(|it| it.fault = connection.response_cut());
             record.finish(Ok(response));

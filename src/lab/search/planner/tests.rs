@@ -87,6 +87,9 @@ fn each_distinct_write_loses_its_response_first_and_a_teardown_comes_last() {
 fn the_first_round_has_a_limit_and_is_never_empty() {
     let writes = Vec::from_iter((1..=40).map(|length| format!("a Put {} 2", "k".repeat(length))));
     assert_eq!(first_round(&mut planner(&sample(&writes.join(";")), 1, &[])).len(), 32);
+    let mut similar = sample(&["a Put k 2"; 9].join(";"));
+    (0..).zip(&mut similar.calls).for_each(|(shape, call)| call.shape = shape);
+    assert_eq!(first_round(&mut planner(&similar, 1, &[])).len(), 6);
     assert_eq!(first_round(&mut planner(&sample("a Range k 1"), 1, &[])).len(), 1);
 }
 
@@ -173,7 +176,8 @@ fn a_run_that_its_fault_has_missed_becomes_the_reference_unless_it_was_cut_short
         let mut run = sample(calls);
         run.faults.push(Default::default());
         planner.learn(plan, &run);
-        assert!(planner.rounds().count() > 0 && planner.queue.iter().all(|it| it.client == writer));
+        assert!(planner.rounds().count() > 0);
+        assert!(planner.queue.iter().all(|plan| plan.client == writer));
     }
 }
 

@@ -71,7 +71,9 @@ impl Package {
     pub fn command(&self, test: &TestId, specs: &Path) -> String {
         let mut flags = vec![("test.v", "true".to_owned())];
         let name = test.name.as_str();
-        if let Some((parent, spec)) = name.split_once('/').filter(|_| !is_go_name(name)) {
+        if !is_go_name(name)
+            && let Some((parent, spec)) = name.split_once('/')
+        {
             flags.push(("test.run", go_pattern(parent)));
             flags.push(("ginkgo.focus", spec_pattern(spec)));
         } else if !test.is_package() {
