@@ -91,12 +91,14 @@ impl Publication<'_> {
 
     /// Returns the few lines with which a developer can begin to mend a bug.
     fn facts_of(&self, Bug { group, file }: &Bug) -> Vec<Fact> {
-        let last_line = || Some(("output", group.output.last()?.as_str()));
-        let complaint = group.message.as_deref().map(|line| ("message", line)).or_else(last_line);
+        // Only a runner tells a failure's message from other output.
+        let label =
+            if group.test.is_some() && group.message.is_some() { "message" } else { "output" };
+        let complaint = group.message.as_ref().or(group.output.last());
         let mut facts = Vec::from_iter(group.test.clone().map(|test| ("test", test)));
         facts.extend([("fault", group.faults.join("; ")), ("cause", wording::cause(&group.cause))]);
         facts.push(("calls", group.calls.join("\n")));
-        facts.extend(complaint.map(|(label, line)| (label, wording::shortened(line))));
+        facts.extend(complaint.map(|line| (label, wording::shortened(line))));
         facts.push(("repeat", self.test.repeat_command(file.clone())));
         facts
     }
