@@ -15,6 +15,11 @@
 //! interval. An idle group proposes nothing.
 //!
 //! # What can go wrong
+//! On links that are slower than that interval, each empty block is proposed before its parent is
+//! finalized, and then needs a finalization itself. So if the branch has no requests, a proposer
+//! that has signed `Finalize` in the previous view just waits. Should the finalization never come,
+//! the view is nullified, and the next proposer makes the empty block.
+//!
 //! Blocks can be notarized without ever being finalized:
 //! 1. S3 is partitioned. The liar S4 signs `Notarize` for every block, but never `Finalize`.
 //! 2. S1, S2 and S4 notarize blocks as fast as the network allows, and must keep them all.
@@ -51,7 +56,7 @@ impl Simplex {
     pub(crate) fn propose(&mut self, now: Instant) {
         let Some((mut branch, deadline)) = self.turn_to_propose() else { return };
         let requests = self.choose_requests(&branch);
-        if requests.is_empty() && now < deadline {
+        if requests.is_empty() && deadline.is_none_or(|deadline| now < deadline) {
             return;
         }
         let block = self.build(&branch, requests);
@@ -63,18 +68,21 @@ impl Simplex {
 
     /// Returns the time at which this node proposes even an empty block.
     pub(crate) fn proposal_deadline(&self) -> Option<Instant> {
-        self.turn_to_propose().map(|(_, deadline)| deadline)
+        self.turn_to_propose().and_then(|(_, deadline)| deadline)
     }
 
     /// Returns the branch to extend and the deadline, if this node can and should propose.
-    fn turn_to_propose(&self) -> Option<(Vec<Block>, Instant)> {
+    fn turn_to_propose(&self) -> Option<(Vec<Block>, Option<Instant>)> {
         let since = self.timer.since?;
         if self.proposer() != self.id() || self.has_signed(self.view, Kind::Propose) {
             return None;
         }
         let is_loaded = may_carry_requests(self.view, self.certificates.finalized_view());
         let delay = if is_loaded { self.config.heartbeat_interval } else { self.timeout() / 4 };
-        Some((self.parent_branch().ok()?, since + delay))
+        let branch = self.parent_branch().ok()?;
+        let can_wait = self.has_signed((self.view.0 - 1).into(), Kind::Finalize)
+            && branch.iter().flat_map(Block::requests).next().is_none();
+        Some((branch, (!can_wait).then_some(since + delay)))
     }
 
     /// Returns the branch that a proposal in the current view extends, or else the newest view that

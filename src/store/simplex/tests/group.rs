@@ -221,6 +221,19 @@ impl Group {
         self.now = end;
     }
 
+    /// Delivers the messages that are in flight now, after they have taken `delay`.
+    pub fn hop_slowly(&mut self, delay: Duration) {
+        let (end, arriving) = (self.now + delay, std::mem::take(&mut self.in_flight));
+        while let Some((due, id)) = self.next_deadline().filter(|(due, _)| *due < end) {
+            self.now = self.now.max(due);
+            self.with(id, |node, now| node.step(now, Input::Elapsed));
+        }
+        self.now = end;
+        for (from, to, message) in arriving {
+            self.with(to, |node, now| node.receive(now, from, message));
+        }
+    }
+
     fn next_deadline(&self) -> Option<(Instant, NodeId)> {
         self.nodes.values().filter_map(|node| Some((node.deadline()?, node.id()))).min()
     }

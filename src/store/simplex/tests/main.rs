@@ -14,5 +14,6 @@ mod plan;
 mod properties;
 mod random_runs;
 mod script;
+mod slow_links;
 mod specification;
 mod world;
