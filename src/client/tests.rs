@@ -11,6 +11,8 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 use std::time::Duration;
 
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use tempfile::TempDir;
 use tokio::task::{JoinHandle, LocalSet};
 
@@ -301,4 +303,22 @@ async fn wait_until(condition: impl Fn() -> bool) {
         assert!(std::time::Instant::now() < end, "timed out waiting for the condition");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
+}
+
+#[tokio::test]
+async fn witnessed_writes_of_one_task_share_a_batch() {
+    let directory = TempDir::new().unwrap();
+    let test = async {
+        let nodes = [1, 2, 3, 4].map(|id| Node::start(&directory, id, 1));
+        let endpoints = nodes.each_ref().map(|node| node.address.clone());
+        let patient = Options { max_in_flight: 16, ..Options::default() };
+        let client = Client::connect(&endpoints, patient).await.unwrap();
+        client.expect_liars();
+        client.put("session", "opened").await.unwrap();
+        let puts = FuturesUnordered::from_iter((0..16).map(|_| client.put("key", "value")));
+        assert!(puts.all(async |put| put.is_ok()).await);
+        let batches = nodes.each_ref().map(|node| node.script.batches.get());
+        assert_eq!(batches.iter().max(), Some(&1), "{batches:?}");
+    };
+    LocalSet::new().run_until(test).await;
 }

@@ -17,8 +17,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::stream::FuturesUnordered;
-use futures::{FutureExt, StreamExt};
+use futures::FutureExt;
+use futures::future::select_all;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::call::{AttemptResult, Attempts, MAX_BACKOFF, first_timeout, try_once, with_jitter};
@@ -146,10 +146,16 @@ impl Client {
         let request = &tally.request().clone();
         let shared = RefCell::new(attempts);
         let ask = |endpoint| self.ask_one(endpoint, request, &shared).map(move |it| (endpoint, it));
-        let mut calls: FuturesUnordered<_> = pool.endpoints.iter().map(|it| ask(&**it)).collect();
+        // A `FuturesUnordered` would wake itself after its first poll. A caller that drives many
+        // writes from one task then yields after every second write, and no batches form.
+        let mut calls =
+            Vec::from_iter(pool.endpoints.iter().map(|endpoint| Box::pin(ask(&**endpoint))));
         let mut objections = Vec::new();
         let mut counted: Vec<(&Endpoint, Response)> = Vec::new();
-        while let Ok(Some((endpoint, response))) = timeout_at(end, calls.next()).await {
+        while !calls.is_empty()
+            && let Ok(((endpoint, response), _, rest)) = timeout_at(end, select_all(calls)).await
+        {
+            calls = rest;
             // One node may be listed under two names. A claimed id drops only an equal answer, so
             // that a liar cannot silence another node.
             let is_repeat = |(other, answer): &(&Endpoint, Response)| {

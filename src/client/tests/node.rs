@@ -30,6 +30,7 @@ pub struct Script {
     pub is_slow: Cell<bool>,
     pub applied: Cell<u64>,
     pub hellos: Cell<u64>,
+    pub batches: Cell<u64>,
     pub cluster: Cell<u64>,
     elected: tokio::sync::Notify,
 }
@@ -114,6 +115,7 @@ impl client::Server for Service {
         params: client::ExecuteAllParams,
         mut results: client::ExecuteAllResults,
     ) -> Result<(), capnp::Error> {
+        self.script.batches.update(|count| count + 1);
         let calls = params.get()?.get_calls()?;
         let mut list = results.get().init_progress().init_results(calls.len());
         for (position, call) in (0..).zip(calls) {
