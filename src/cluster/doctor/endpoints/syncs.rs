@@ -1,7 +1,8 @@
 //! Slow disks, by the histograms of each member's syncs.
 //!
 //! A histogram begins with the process, so weeks of fast syncs hide a disk that is slow now. The
-//! check therefore also judges the syncs between two scrapes.
+//! check therefore also judges the syncs between two scrapes. A short look suffices if the cluster
+//! is idle, or if all members sync quickly.
 
 use std::time::Duration;
 
@@ -37,8 +38,9 @@ const DATABASE: File = File {
 
 /// Number of slow syncs that may be chance.
 const MAX_OUTLIERS: u64 = 2;
-/// Time between the two scrapes.
-const WINDOW: Duration = Duration::from_secs(2);
+/// Time until the second scrape, and until a third one if the second leaves doubts.
+const SHORT_WINDOW: Duration = Duration::from_millis(250);
+const LONG_WINDOW: Duration = Duration::from_secs(2);
 
 /// Upper bounds in seconds, in ascending order, each with the number of syncs up to it.
 struct Histogram(Vec<(f64, u64)>);
@@ -55,6 +57,11 @@ impl Histogram {
     fn since(&self, earlier: &Histogram) -> Histogram {
         let pairs = self.0.iter().zip(&earlier.0);
         Histogram(pairs.map(|(now, then)| (now.0, now.1.saturating_sub(then.1))).collect())
+    }
+
+    /// True if any sync has certainly taken longer than `limit`.
+    fn has_slower_than(&self, limit: Duration) -> bool {
+        self.0.iter().any(|(bound, within)| *bound >= limit.as_secs_f64() && *within < self.count())
     }
 
     /// Returns the highest bound that the 99th percentile certainly exceeds.
@@ -91,12 +98,38 @@ impl Histogram {
     }
 }
 
+/// True if a longer look may find a slow disk. Each member has an earlier and a later page.
+fn leaves_doubts(members: &[(&Metrics, &Metrics)]) -> bool {
+    let recent = |(earlier, later): &(&Metrics, &Metrics), file: &File| {
+        Some(Histogram::of(later, file)?.since(&Histogram::of(earlier, file)?))
+    };
+    let is_slow = |pages, file: &File| {
+        recent(pages, file).is_some_and(|syncs| syncs.has_slower_than(file.limit))
+    };
+    let has_synced = |pages| recent(pages, &LOG).is_some_and(|syncs| syncs.count() > 0);
+    let has_work = members.iter().any(|pages @ (_, later)| {
+        has_synced(pages) || later.value("etcd_server_proposals_pending") > Some(0.0)
+    });
+    // A sync that takes longer than the window is not in its histogram yet.
+    members.iter().any(|pages| {
+        is_slow(pages, &LOG) || is_slow(pages, &DATABASE) || (has_work && !has_synced(pages))
+    })
+}
+
 pub async fn check(examination: &Examination<'_>) -> DoctorCheck {
-    sleep(WINDOW).await;
+    sleep(SHORT_WINDOW).await;
+    let mut pages = examination.scrape().await;
+    let pairs = examination.members.iter().zip(&pages);
+    let pairs =
+        pairs.filter_map(|(member, page)| member.metrics.as_ref().ok().zip(page.as_ref().ok()));
+    if leaves_doubts(&Vec::from_iter(pairs)) {
+        sleep(LONG_WINDOW - SHORT_WINDOW).await;
+        pages = examination.scrape().await;
+    }
     let mut obstacle = None;
     let mut findings = Vec::new();
     let mut slowest = Duration::ZERO;
-    for (member, page) in examination.members.iter().zip(examination.scrape().await) {
+    for (member, page) in examination.members.iter().zip(pages) {
         if !examination.visible_members().any(|it| it.name == member.name) {
             continue;
         }
@@ -147,6 +180,25 @@ mod tests {
         assert!(finding.contains("6 syncs of its log during this check is above 32"), "{finding}");
         assert_eq!(later([1_000_004, 0, 52]), None);
         assert_eq!(later([1_002_000, 0, 56]), None);
+    }
+
+    #[test]
+    fn only_a_slow_or_a_missing_sync_prolongs_the_check() {
+        let page = |[fast, slow, pending]: [u64; 3]| {
+            let (name, all) = (LOG.histogram, fast + slow);
+            Metrics::new(format!(
+                "{name}_bucket{{le=\"0.016\"}} {fast}\n{name}_bucket{{le=\"+Inf\"}} {all}\n\
+                 etcd_server_proposals_pending {pending}\n"
+            ))
+        };
+        let earlier = page([1000, 5, 0]);
+        let doubts =
+            |one, other| leaves_doubts(&[(&earlier, &page(one)), (&earlier, &page(other))]);
+        assert!(!doubts([1000, 5, 0], [1000, 5, 0]), "idle");
+        assert!(!doubts([1050, 5, 9], [1040, 5, 0]), "busy and fast");
+        assert!(doubts([1050, 5, 0], [1000, 6, 0]), "one slow sync");
+        assert!(doubts([1050, 5, 0], [1000, 5, 0]), "one disk hangs");
+        assert!(doubts([1000, 5, 1], [1000, 5, 0]), "all disks hang");
     }
 
     #[test]
