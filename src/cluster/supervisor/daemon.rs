@@ -176,8 +176,8 @@ impl Supervisor {
         })
     }
 
-    /// Stops every node and returns when all have exited. Followers stop first: the leader stays up
-    /// longest, and no election starts in between.
+    /// Stops every node and returns when all have exited. Followers stop first: no election starts
+    /// in between, and the leader has nobody to hand over to.
     pub async fn down(self: &Rc<Self>, grace: Option<Duration>) -> Vec<Stopped> {
         if self.cluster.check_up().is_err() {
             return self.wait_until_down().await;

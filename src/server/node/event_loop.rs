@@ -48,7 +48,7 @@ use super::metrics::NodeMetrics;
 use super::peers::{Peers, allows_old_releases};
 use super::shutdown::Shutdown;
 use super::state_change_log::StateChangeLog;
-use kvraft_consensus::Role;
+use kvraft_consensus::{Role, Status};
 use kvraft_grpc::replica_copy::{CopyPublisher, CopyReader, ReplicaCopy};
 use kvraft_net::rate_limit::LogThrottle;
 use kvraft_peer::WireFormat;
@@ -312,9 +312,22 @@ impl<C: WireFormat, D: Disk> EventLoop<C, D> {
         }
         let replica = self.replica.borrow();
         let status = replica.status().consensus;
-        self.in_flight.waiting() == 0
-            && !replica.is_handing_over()
+        let needs_peers = self.in_flight.waiting() > 0 || replica.is_handing_over();
+        !(needs_peers && self.can_reach_quorum(&status))
             && self.inbox.is_empty()
             && status.durable_index == status.last_index
+    }
+
+    /// False if too many peers are gone to answer a request or to elect a successor, as when the
+    /// whole cluster stops.
+    fn can_reach_quorum(&self, status: &Status) -> bool {
+        let peers = self.peers.borrow();
+        let is_connected =
+            |id| peers.links().any(|(peer, link)| peer == id && link.connected.get());
+        let voters = &status.configuration.voters;
+        let reachable = voters.iter().filter(|id| **id == status.id || is_connected(**id)).count();
+        let has_leader =
+            C::FAULT_MODEL.capabilities().stable_leader && status.leader.is_some_and(is_connected);
+        has_leader || C::FAULT_MODEL.is_quorum(reachable, voters.len())
     }
 }

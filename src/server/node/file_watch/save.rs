@@ -109,7 +109,7 @@ impl<C: Consensus> FileWatch<C> {
 
     /// Puts back small files that have vanished since the last check.
     async fn restore_at_stop(&mut self) {
-        if self.small_files.is_complete(&self.directory) {
+        if !self.small_files.needs_restoring(&self.directory) {
             return;
         }
         self.wait_until_quiet(QUIET_TIME_AT_STOP).await;

@@ -49,12 +49,13 @@ impl SmallFiles {
         SmallFiles(kept.collect())
     }
 
-    /// True if `directory` has each file with the contents that it last had.
-    pub fn is_complete(&self, directory: &Path) -> bool {
-        let is_intact = |file: &SmallFile| {
-            read(&directory.join(&file.name)).is_ok_and(|it| it.as_ref() == Some(&file.contents))
-        };
-        self.0.iter().all(is_intact)
+    /// True if [`SmallFiles::restore`] would write a file. It keeps an operator's edit.
+    pub fn needs_restoring(&self, directory: &Path) -> bool {
+        self.0.iter().any(|file| match read(&directory.join(&file.name)) {
+            Ok(Some(found)) if file.writer == Writer::Operator && !found.is_empty() => false,
+            Ok(Some(found)) => found != file.contents,
+            Ok(None) | Err(_) => true,
+        })
     }
 
     /// Writes each file that `directory` lacks. Returns its path, and where the file in its place
