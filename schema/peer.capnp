@@ -9,8 +9,9 @@ using Log = import "log.capnp";
 using Client = import "client.capnp";
 
 interface Peer {
-  deliver @0 (batch :Batch) -> (delayMicros :UInt32);
+  deliver @0 (batch :Batch) -> (delayMicros :UInt32, readsDeltas :Bool);
   # `delayMicros` is the time for which the receiver held the return back, to send several at once.
+  # After `readsDeltas`, small messages of the connection may be deltas (src/api/rpc/delta.rs).
 
   challenge @1 () -> (challenge :Data);
   introduce @2 (from :UInt64, proof :Data) -> ();

@@ -21,6 +21,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use futures::{AsyncRead, FutureExt};
 
+use super::segment_table::{Table, WORD_BYTES, read_table};
 use kvraft_limits::ledger::Class;
 use kvraft_net::memory_budget::{MemoryBudget, Reservation, SMALL_BYTES};
 use kvraft_net::pacer::Pacer;
@@ -31,11 +32,6 @@ const STALL_TIMEOUT: Duration = Duration::MAX;
 
 /// Time limit for room for a message. Its own timeout cannot be read before.
 const ROOM_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// Number of segments from which the library rejects a message.
-const MAX_SEGMENTS: usize = 512;
-
-const WORD_BYTES: usize = 8;
 
 /// Requests and unsent answers of one connection, counted against a budget.
 pub struct ConnectionMemory {
@@ -106,17 +102,13 @@ impl<R: AsyncRead + Unpin> ReservingReader<R> {
     /// incomplete at the end of the stream or too long, which the library then rejects.
     fn poll_table(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
         loop {
-            let (numbers, _) = self.table.as_chunks();
-            let mut numbers = numbers.iter().map(|number| u32::from_le_bytes(*number) as usize);
-            let segments = numbers.next().map_or(1, |last| last.saturating_add(1));
-            if segments > MAX_SEGMENTS {
-                return Poll::Ready(Ok(0));
-            }
-            let missing = (4 + 4 * segments).next_multiple_of(WORD_BYTES) - self.table.len();
-            if missing == 0 {
-                let words = numbers.take(segments).fold(0, usize::saturating_add);
-                return Poll::Ready(Ok(words.saturating_mul(WORD_BYTES)));
-            }
+            let missing = match read_table(&self.table) {
+                Table::Lacks(bytes) => bytes,
+                Table::Whole { message_bytes } => {
+                    return Poll::Ready(Ok(message_bytes - self.table.len()));
+                }
+                Table::TooLong => return Poll::Ready(Ok(0)),
+            };
             let mut word = [0; WORD_BYTES];
             let word = &mut word[..missing.min(WORD_BYTES)];
             match ready!(Pin::new(&mut self.stream).poll_read(cx, word))? {

@@ -28,11 +28,13 @@
 //! - The owner drops the [`Connection`] but keeps a clone of the client. Dropping therefore first
 //!   makes the library disconnect, which fails the calls in flight.
 
+mod socket_reader;
+
 use std::cell::{Cell, RefCell};
 use std::io;
 use std::pin::Pin;
 use std::rc::Rc;
-use std::task::{Context, Poll, Waker, ready};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use capnp::capability::FromClientHook;
@@ -40,19 +42,18 @@ use capnp::message::ReaderOptions;
 use capnp_rpc::rpc_twoparty_capnp::Side;
 use capnp_rpc::twoparty::VatNetwork;
 use capnp_rpc::{Disconnector, RpcSystem};
+use futures::AsyncWrite;
 use futures::future::Either;
-use futures::{AsyncRead, AsyncWrite};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 use super::Socket;
 use super::client_memory::{ConnectionMemory, ReservingReader};
+use super::delta::{DeltaReader, DeltaWriter};
 use super::until_idle::UntilIdle;
 use kvraft_net::connection_limit;
 use kvraft_net::stall_timer::StallTimer;
-
-/// Bytes read from a stream at once, unless a message needs more.
-const READ_BUFFER: usize = 16 << 10;
+use socket_reader::SocketReader;
 
 /// Time after which a busy connection lets the other tasks run.
 const TIME_SLICE: Duration = Duration::from_micros(200);
@@ -72,11 +73,13 @@ pub struct Limits {
     /// Number of bytes, written but not yet taken by the kernel, at which the connection holds
     /// back.
     pub max_outbox_bytes: usize,
+    /// True if small messages may arrive as their differences from earlier ones.
+    pub reads_deltas: bool,
 }
 
 impl Default for Limits {
     fn default() -> Limits {
-        Limits { max_message_bytes: 16 << 20, max_outbox_bytes: 256 << 10 }
+        Limits { max_message_bytes: 16 << 20, max_outbox_bytes: 256 << 10, reads_deltas: false }
     }
 }
 
@@ -202,78 +205,6 @@ impl AsyncWrite for Writer {
     }
 }
 
-struct SocketReader {
-    stream: Rc<Socket>,
-    outbox: Rc<RefCell<Outbox>>,
-    /// True on the serving side, which does not read while the outbox is full.
-    applies_backpressure: bool,
-    buffer: Box<[u8]>,
-    /// Part of `buffer` that was read and not yet passed on.
-    filled: std::ops::Range<usize>,
-}
-
-impl SocketReader {
-    /// Reads the available bytes, or arranges to be woken.
-    fn poll_stream(&mut self, cx: &mut Context<'_>, to: ReadTarget<'_>) -> Poll<io::Result<usize>> {
-        let to = match to {
-            ReadTarget::Caller(to) => to,
-            ReadTarget::Buffer => &mut self.buffer,
-        };
-        let read = self.stream.poll_read(cx, to);
-        let mut outbox = self.outbox.borrow_mut();
-        match (&read, outbox.failed) {
-            (Poll::Ready(Ok(count @ 1..)), _) => {
-                outbox.has_received = true;
-                outbox.received.set(outbox.received.get() + *count as u64);
-            }
-            (Poll::Ready(_), _) => {}
-            (Poll::Pending, Some(kind)) => return Poll::Ready(Err(kind.into())),
-            (Poll::Pending, None) => outbox.reader = Some(cx.waker().clone()),
-        }
-        read
-    }
-
-    /// True if reading must wait until the other side has taken more answers.
-    fn waits_for_outbox(&self, cx: &mut Context<'_>) -> bool {
-        let mut outbox = self.outbox.borrow_mut();
-        let waits = self.applies_backpressure && outbox.is_full();
-        if waits {
-            outbox.reader = Some(cx.waker().clone());
-        }
-        waits
-    }
-}
-
-/// Destination of a read.
-enum ReadTarget<'t> {
-    Caller(&'t mut [u8]),
-    Buffer,
-}
-
-impl AsyncRead for SocketReader {
-    fn poll_read(
-        self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        to: &mut [u8],
-    ) -> Poll<io::Result<usize>> {
-        let this = self.get_mut();
-        if this.filled.is_empty() {
-            if this.waits_for_outbox(cx) {
-                return Poll::Pending;
-            }
-            if to.len() >= this.buffer.len() {
-                return this.poll_stream(cx, ReadTarget::Caller(to));
-            }
-            let count = ready!(this.poll_stream(cx, ReadTarget::Buffer))?;
-            this.filled = 0..count;
-        }
-        let count = to.len().min(this.filled.len());
-        to[..count].copy_from_slice(&this.buffer[this.filled.start..this.filled.start + count]);
-        this.filled.start += count;
-        Poll::Ready(Ok(count))
-    }
-}
-
 /// Running connection: a future that drives the connection and completes when it ends.
 #[must_use = "a connection makes no progress unless it is polled"]
 pub struct ConnectionDriver {
@@ -283,6 +214,7 @@ pub struct ConnectionDriver {
     owner: Option<oneshot::Receiver<()>>,
     stream: Rc<Socket>,
     outbox: Rc<RefCell<Outbox>>,
+    sends_deltas: Rc<Cell<bool>>,
     /// Slot among the connections of a listener.
     slot: Option<Rc<connection_limit::Connection>>,
 }
@@ -303,13 +235,7 @@ impl ConnectionDriver {
             ..Outbox::default()
         };
         let outbox = Rc::new(RefCell::new(outbox));
-        let reader = SocketReader {
-            stream: stream.clone(),
-            outbox: outbox.clone(),
-            applies_backpressure: side == Side::Server,
-            buffer: vec![0; READ_BUFFER].into(),
-            filled: 0..0,
-        };
+        let reader = SocketReader::new(stream.clone(), outbox.clone(), side);
         let reader = match memory {
             Some(memory) => {
                 Either::Left(ReservingReader::new(reader, memory, limits.max_message_bytes))
@@ -317,11 +243,29 @@ impl ConnectionDriver {
             None => Either::Right(reader),
         };
         let writer = Writer { stream: stream.clone(), outbox: outbox.clone() };
+        let sends_deltas = Rc::<Cell<bool>>::default();
+        let has_read_delta =
+            if side == Side::Server { sends_deltas.clone() } else { Rc::default() };
+        let (reader, writer) = match limits.reads_deltas {
+            true => (
+                Either::Left(DeltaReader::new(reader, has_read_delta)),
+                Either::Left(DeltaWriter::new(writer, sends_deltas.clone())),
+            ),
+            false => (Either::Right(reader), Either::Right(writer)),
+        };
         let network = VatNetwork::new(reader, writer, side, limits.reader_options());
         let system = RpcSystem::new(Box::new(network), bootstrap);
         let disconnector = system.get_disconnector();
         let system = UntilIdle::new(system, TIME_SLICE);
-        ConnectionDriver { system, disconnector, owner: None, stream, outbox, slot: None }
+        ConnectionDriver {
+            system,
+            disconnector,
+            owner: None,
+            stream,
+            outbox,
+            sends_deltas,
+            slot: None,
+        }
     }
 
     /// Notifies `slot` whenever the other side sends something.
@@ -402,6 +346,7 @@ pub fn serve(
 #[derive(Debug)]
 pub struct Connection {
     task: JoinHandle<Result<(), capnp::Error>>,
+    sends_deltas: Rc<Cell<bool>>,
     /// Dropped with the connection, which notifies the task.
     _owner: oneshot::Sender<()>,
 }
@@ -422,6 +367,12 @@ impl Connection {
         }
     }
 
+    /// Turns deltas on or off for all messages that have not been written yet. Both sides must
+    /// [read them](Limits::reads_deltas).
+    pub fn send_deltas(&self, is_on: bool) {
+        self.sends_deltas.set(is_on);
+    }
+
     /// True if the connection has ended.
     pub fn is_closed(&self) -> bool {
         self.task.is_finished()
@@ -439,7 +390,8 @@ pub fn open_counting<C: FromClientHook>(
     let client = driver.system.inner_mut().bootstrap(Side::Server);
     let (owner, gone) = oneshot::channel();
     driver.owner = Some(gone);
-    (client, Connection { task: tokio::task::spawn_local(driver), _owner: owner })
+    let sends_deltas = driver.sends_deltas.clone();
+    (client, Connection { task: tokio::task::spawn_local(driver), sends_deltas, _owner: owner })
 }
 
 #[cfg(test)]

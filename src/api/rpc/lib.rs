@@ -33,9 +33,11 @@
 mod client_memory;
 pub mod client_messages;
 mod connection;
+mod delta;
 mod dial;
 mod kept_socket;
 pub mod member_messages;
+mod segment_table;
 mod server;
 mod socket;
 mod transport;

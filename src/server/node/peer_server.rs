@@ -195,9 +195,9 @@ impl<C: WireFormat> schema::Server for PeerConnection<C> {
         let bytes = self.server.receive(params, proofs).await?;
         let accepted = Instant::now();
         self.returns.wait(bytes).await;
-        results
-            .get()
-            .set_delay_micros(accepted.elapsed().as_micros().try_into().unwrap_or(u32::MAX));
+        let mut results = results.get();
+        results.set_delay_micros(accepted.elapsed().as_micros().try_into().unwrap_or(u32::MAX));
+        results.set_reads_deltas(true);
         Ok(())
     }
 

@@ -11,6 +11,9 @@
 //! returns nothing. Then the window fills up, the queue fills up and drops messages, and memory use
 //! stays constant.
 //!
+//! Heartbeats and other messages without a client's data travel as deltas: only the bytes that
+//! differ from an earlier message are sent.
+//!
 //! # Slow links
 //!
 //! Over TCP, a second connection carries the urgent messages while the main one has a backlog
@@ -86,7 +89,8 @@ const LATENCY_LIFETIME: Duration = Duration::from_secs(2);
 
 /// Limits of a connection between peers. A message may be as large as a batch, and a single entry
 /// may be larger.
-pub const PEER_LIMITS: Limits = Limits { max_message_bytes: 16 << 20, max_outbox_bytes: 256 << 10 };
+pub const PEER_LIMITS: Limits =
+    Limits { max_message_bytes: 16 << 20, max_outbox_bytes: 256 << 10, reads_deltas: true };
 
 /// State of the link to one peer, shared by the event loop and the sender's task.
 #[derive(Debug)]
@@ -289,11 +293,10 @@ struct Delivered {
     bytes: usize,
     bulk_messages: usize,
     large_forwards: usize,
+    has_data: bool,
     since: Option<Instant>,
-    result: DeliverResult,
+    result: capnp::capability::Response<schema::deliver_results::Owned>,
 }
-
-type DeliverResult = capnp::capability::Response<schema::deliver_results::Owned>;
 
 /// State of one connection.
 struct PeerConnection<'s, C: WireFormat> {
@@ -301,13 +304,12 @@ struct PeerConnection<'s, C: WireFormat> {
     client: schema::Client,
     connection: Connection,
     calls: FuturesUnordered<LocalBoxFuture<'static, Result<Delivered, String>>>,
-    /// Dropping a result sends a message. It waits for the next call, which saves a system call
-    /// on each side.
-    results: Vec<DeliverResult>,
     window: usize,
     bytes_in_flight: usize,
     /// Number of large requests to the leader that are in flight.
     large_forwards: usize,
+    /// Number of calls in flight that may contain a client's data.
+    calls_with_data: usize,
     /// True if another connection checks that the peer is alive.
     may_be_slow: bool,
 }
@@ -321,10 +323,10 @@ impl<'s, C: WireFormat> PeerConnection<'s, C> {
             client,
             connection,
             calls,
-            results: Vec::new(),
             window: 1,
             bytes_in_flight: 0,
             large_forwards: 0,
+            calls_with_data: 0,
             may_be_slow: false,
         };
         tokio::time::timeout(limit, opened.introduce())
@@ -350,15 +352,17 @@ impl<'s, C: WireFormat> PeerConnection<'s, C> {
 
     /// Waits until the peer returns a call. Fails if the connection ends.
     async fn returned(&mut self) -> Result<(), String> {
-        let Delivered { bytes, bulk_messages, large_forwards, since, result } = tokio::select! {
+        let delivered = tokio::select! {
             biased;
             Some(returned) = self.calls.next() => returned?,
             why = self.connection.closed() => return Err(why),
         };
+        let Delivered { bytes, bulk_messages, large_forwards, has_data, since, result } = delivered;
         let link = &self.sender.link;
-        let delay =
-            Duration::from_micros(result.get().map_or(0, |it| it.get_delay_micros()).into());
-        self.results.push(result);
+        let result = result.get().map_err(|error| error.to_string())?;
+        let delay = Duration::from_micros(result.get_delay_micros().into());
+        self.calls_with_data -= usize::from(has_data);
+        self.connection.send_deltas(result.get_reads_deltas() && self.calls_with_data == 0);
         self.bytes_in_flight -= bytes;
         self.large_forwards -= large_forwards;
         link.bulk_in_flight.update(|count| count - bulk_messages);
@@ -408,7 +412,12 @@ impl<'s, C: WireFormat> PeerConnection<'s, C> {
     fn deliver(&mut self, batch: OutgoingBatch<C>, bulk_messages: usize) {
         let OutgoingBatch { bytes, since, messages } = batch;
         let PeerSender { link, cluster, from, to, .. } = self.sender;
-        self.results.clear();
+        let is_consensus = |message| matches!(message, &PeerMessage::Consensus(_));
+        let has_data = bulk_messages > 0 || !messages.iter().all(is_consensus);
+        if has_data {
+            self.calls_with_data += 1;
+            self.connection.send_deltas(false);
+        }
         let mut request = deliver_request(&self.client, bytes);
         let route = (*cluster, *from, *to);
         let mut batch = request.get().init_batch();
@@ -429,7 +438,7 @@ impl<'s, C: WireFormat> PeerConnection<'s, C> {
         self.calls.push(Box::pin(async move {
             match returned.await {
                 Ok(Ok(result)) => {
-                    Ok(Delivered { bytes, bulk_messages, large_forwards, since, result })
+                    Ok(Delivered { bytes, bulk_messages, large_forwards, has_data, since, result })
                 }
                 Ok(Err(error)) => Err(error.to_string()),
                 Err(_) => Err(format!("a message was not accepted within {limit:?}")),

@@ -69,14 +69,16 @@ fn fixture() -> Fixture {
 struct Peer {
     batches: std::cell::Cell<u64>,
     messages: std::cell::RefCell<Vec<PeerMessage<Message>>>,
+    reads_deltas: bool,
 }
 
 impl peer_capnp::peer::Server for Peer {
     async fn deliver(
         self: Rc<Self>,
         params: peer_capnp::peer::DeliverParams,
-        _: peer_capnp::peer::DeliverResults,
+        mut results: peer_capnp::peer::DeliverResults,
     ) -> Result<(), capnp::Error> {
+        results.get().set_reads_deltas(self.reads_deltas);
         let batch = peer_messages::read_batch::<Raft>(params.get()?.get_batch()?).unwrap();
         assert_eq!((batch.cluster, batch.from, batch.to), (CLUSTER, US, THEM));
         self.batches.set(self.batches.get() + 1);
@@ -158,6 +160,54 @@ fn queued_messages_are_delivered_in_order() {
         answer(fixture.listener.accept().await.unwrap(), &peer);
         until(|| peer.messages.borrow().len() == 500).await;
         assert!(peer.messages.borrow().iter().eq((1..=500).map(vote).collect::<Vec<_>>().iter()));
+    });
+}
+
+/// Returns the bytes that the last of several copies of `message` takes on the wire.
+async fn size_of_repeat(message: PeerMessage<Message>, reads_deltas: bool) -> usize {
+    let (fixture, link) = (fixture(), link());
+    let sender = PeerSender {
+        link: link.clone(),
+        cluster: CLUSTER,
+        from: US,
+        to: THEM,
+        urls: fixture.address.clone().into(),
+        reach: kvraft_discovery::peer_connector::Reach::Owner,
+        tls: None,
+        keys: None,
+    };
+    tokio::task::spawn_local(sender.run());
+    let peer = Rc::new(Peer { reads_deltas, ..Peer::default() });
+    let (near, far) = tokio::net::UnixStream::pair().unwrap();
+    answer(Stream::Unix(far), &peer);
+    let received = Rc::new(std::cell::Cell::new(0));
+    let counter = received.clone();
+    let (mut calls, mut returns) = tokio::io::split(fixture.listener.accept().await.unwrap());
+    let (mut from_peer, mut to_peer) = near.into_split();
+    tokio::task::spawn_local(async move { tokio::io::copy(&mut from_peer, &mut returns).await });
+    tokio::task::spawn_local(async move {
+        let mut buffer = [0; 1024];
+        while let Ok(size @ 1..) = tokio::io::AsyncReadExt::read(&mut calls, &mut buffer).await {
+            counter.update(|count| count + size);
+            tokio::io::AsyncWriteExt::write_all(&mut to_peer, &buffer[..size]).await.unwrap();
+        }
+    });
+    until(|| link.connected.get()).await;
+    for copies in 1..=3 {
+        received.set(0);
+        link.push(message.clone().into());
+        until(|| peer.messages.borrow().len() == copies).await;
+    }
+    assert_eq!(peer.messages.borrow().last(), Some(&message));
+    received.get()
+}
+
+#[test]
+fn only_messages_without_data_become_deltas_and_only_for_a_peer_that_reads_them() {
+    local(async {
+        assert!(size_of_repeat(vote(7), true).await < 20);
+        assert!(size_of_repeat(vote(7), false).await > 200);
+        assert!(size_of_repeat(entries(1), true).await > 200);
     });
 }
 
