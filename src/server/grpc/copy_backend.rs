@@ -1,7 +1,7 @@
 //! The backend of a client thread, of the replica's thread, and of their simulations.
 //!
 //! Queries and watches read the thread's [copy](crate::replica_copy), and need no turn of the event
-//! loop. A linearizable query first waits for the [`ReadBatcher`]. All other work goes to the
+//! loop. A linearizable query first waits in its [`ReadGroups`]. All other work goes to the
 //! replica, through a [`ReplicaLink`].
 
 use std::rc::Rc;
@@ -11,7 +11,7 @@ use futures::FutureExt;
 use futures::future::LocalBoxFuture;
 
 use crate::backend::{Backend, Identity, SnapshotBytes};
-use crate::read_batcher::ReadBatcher;
+use crate::read_batcher::ReadGroups;
 use crate::replica_copy::{CopyReader, CurrentCopy};
 use crate::watch::{Hub, Source};
 use kvraft_config::quota::Quota;
@@ -57,7 +57,7 @@ pub trait CountedRead {
 pub struct CopyBackend<L> {
     pub link: L,
     pub reader: CopyReader,
-    pub batcher: Rc<ReadBatcher>,
+    pub reads: Rc<ReadGroups>,
     pub pacer: Pacer,
     pub identity: Identity,
     pub quota: Quota,
@@ -84,12 +84,12 @@ impl<L: ReplicaLink> Backend for CopyBackend<L> {
     ) -> LocalBoxFuture<'static, Result<Option<Answer>, Response>> {
         let mut read = self.link.begin_read(consistency);
         let reader = self.reader.clone();
-        let batcher = Rc::clone(&self.batcher);
+        let reads = Rc::clone(&self.reads);
         let pacer = self.pacer.clone();
         let looked = async move {
             let confirmation = match consistency {
                 Consistency::Linearizable => {
-                    batcher.confirm(timeout).await.inspect(|()| reader.refresh())
+                    reads.confirm(timeout).await.inspect(|()| reader.refresh())
                 }
                 Consistency::Stale if reader.copy.get().is_stopping => Err(Response::Refused {
                     why: RefusalReason::Stopping,

@@ -108,7 +108,8 @@ impl<C: WireFormat, D: Disk + 'static> EtcdPort<'_, C, D> {
         let node = self.node;
         let route = Route::SameThread(replica.clone());
         let pacer = node.in_flight.pacer.clone();
-        let backend = settings.backend(route, node.reader.clone(), self.reads.clone(), pacer);
+        let reads = self.reads.groups(&node.in_flight.budget.runtime);
+        let backend = settings.backend(route, node.reader.clone(), reads, pacer);
         let connections = max_connections(node.config.clients.max_connections);
         let limits = GrpcLimits { connections, ..GrpcLimits::default() };
         let budget = node.in_flight.budget.clone();

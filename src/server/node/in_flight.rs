@@ -28,6 +28,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::inbox::{Arrival, Arrivals, Inbox};
+use super::scheduling::ThreadLoad;
 use kvraft_consensus::SignedCommand;
 use kvraft_grpc::read_batcher::ReadBatcher;
 use kvraft_kv::Command;
@@ -118,13 +119,11 @@ impl InFlightRequests {
         }
     }
 
-    /// Returns a queue of linearizable reads whose requests go through this table.
-    pub(crate) fn read_batcher(self: &Rc<Self>) -> ReadBatcher {
-        let in_flight = Rc::clone(self);
+    /// Sends the requests of `batcher` through this table.
+    pub(crate) async fn confirm_reads(self: Rc<Self>, batcher: Rc<ReadBatcher>) {
         // The waiting reads have been admitted already.
         let share = Rc::new(ConnectionShare::prepaid());
-        let ask = move |read, timeout| in_flight.request(&share, read, timeout);
-        ReadBatcher::new(&self.budget.runtime, ask)
+        batcher.run(|read, timeout| self.request(&share, read, timeout)).await;
     }
 
     /// Reserves the memory of a response. If there is none, returns the response that says so. That
@@ -193,7 +192,8 @@ impl InFlightRequests {
         share.waiting.set(share.waiting.get() + 1);
         self.waiting.set(self.waiting.get() + 1);
         let (in_flight, share) = (self.clone(), share.clone());
-        Ok(ResponseFuture { in_flight, share, request_id: None, _memory, write: None })
+        let _load = ThreadLoad::add_request();
+        Ok(ResponseFuture { in_flight, share, request_id: None, _memory, _load, write: None })
     }
 
     fn admit(
@@ -364,6 +364,7 @@ pub struct ResponseFuture {
     /// `None` while a write waits, and after the response was taken.
     request_id: Option<RequestId>,
     _memory: Option<Reservation>,
+    _load: ThreadLoad,
     write: Option<Box<RetryableWrite>>,
 }
 

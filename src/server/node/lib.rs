@@ -94,6 +94,7 @@ mod rotating_file;
 mod run;
 mod run_options;
 mod saved_faults;
+mod scheduling;
 pub mod send_queue;
 pub mod sender;
 mod servers;

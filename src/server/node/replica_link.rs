@@ -19,10 +19,11 @@ use crate::admin_requests::InFlightAdminRequests;
 use crate::client_metrics::{ClientMetrics, PendingRequest, RequestKind};
 use crate::in_flight::{ConnectionShare, InFlightRequests};
 use crate::outbox::{Outbox, Ticket};
+use crate::scheduling::ThreadLoad;
 use crate::snapshot_file::SnapshotFile;
 use kvraft_config::quota::Quota;
 use kvraft_grpc::copy_backend::{CopyBackend, CountedRead, ReplicaLink};
-use kvraft_grpc::read_batcher::ReadBatcher;
+use kvraft_grpc::read_batcher::{ReadBatcher, ReadGroups};
 use kvraft_grpc::replica_copy::{CopyReader, CurrentCopy};
 use kvraft_grpc::{
     Backend, CALL_TIMEOUT, Identity, MetricsPage, NativeServer, Server, SnapshotBytes,
@@ -154,6 +155,7 @@ impl Route {
         let withdrawal = Withdrawal { outbox, ticket };
         async move {
             let _withdrawal = withdrawal;
+            let _load = ThreadLoad::add_request();
             match result.await {
                 Ok(output) => output,
                 // The node is exiting, and about to close this call's connection.
@@ -191,12 +193,12 @@ impl BackendSettings {
         self,
         route: Route,
         reader: CopyReader,
-        batcher: Rc<ReadBatcher>,
+        reads: ReadGroups,
         pacer: Pacer,
     ) -> Rc<dyn Backend> {
         let BackendSettings { identity, quota, directory, metrics } = self;
         let link = NodeLink { route, metrics: Rc::new(metrics), node: identity.node, directory };
-        Rc::new(CopyBackend { link, reader, batcher, pacer, identity, quota })
+        Rc::new(CopyBackend { link, reader, reads: Rc::new(reads), pacer, identity, quota })
     }
 }
 
@@ -249,6 +251,7 @@ impl ReplicaLink for NodeLink {
         };
         PendingRead {
             request: PendingRequest::new(&self.metrics, kind),
+            _load: ThreadLoad::add_request(),
             #[cfg(feature = "otel")]
             trace: TracedRead {
                 node: self.node,
@@ -266,6 +269,7 @@ impl ReplicaLink for NodeLink {
 
 struct PendingRead {
     request: PendingRequest,
+    _load: ThreadLoad,
     #[cfg(feature = "otel")]
     trace: TracedRead,
 }

@@ -24,6 +24,7 @@ use super::{NodeError, hold};
 use kvraft_config::{Address, NodeConfig};
 use kvraft_control::ServedRequests;
 use kvraft_grpc::NativeServer;
+use kvraft_grpc::read_batcher::ReadBatcher;
 use kvraft_net::local_users::LocalUsers;
 use kvraft_observe::{
     ExtraRoutes, HttpAccess, HttpError, HttpLimits, HttpServer, MetricsToken, ProbeSource,
@@ -73,12 +74,12 @@ pub async fn serve<C: WireFormat, D: Disk + 'static>(
     let condition = Rc::new(ConditionMonitor::new(node.clone(), readiness));
     servers.push(spawn(condition.clone().run()));
     let control = Rc::new(control_services(node, host, metrics.clone(), condition.clone())?);
-    let reads = Rc::new(node.in_flight.read_batcher());
-    servers.push(spawn(reads.clone().run()));
+    let reads = Rc::new(ReadBatcher::default());
+    servers.push(spawn(node.in_flight.clone().confirm_reads(reads.clone())));
     let view = node.view.clone();
     let services = Rc::new(ClientServices {
         in_flight: node.in_flight.clone(),
-        state_reader: StateReader::new(node.in_flight.clone(), reads.clone()),
+        state_reader: StateReader::new(node.in_flight.clone(), &reads),
         copy: node.reader.copy.clone(),
         access: node.access.clone(),
         greeting: Rc::new(move || view.hello()),

@@ -81,29 +81,24 @@ impl Server {
         let own = CopyReader::new(publisher.subscribe(), create_hub);
         let link = SimLink::default();
         let asking = link.clone();
-        let reads = Rc::new(ReadBatcher::new(runtime, move |read, time| asking.ask(read, time)));
-        let start_thread = |reader: CopyReader, batcher: Rc<ReadBatcher>| {
+        let batcher = Rc::new(ReadBatcher::default());
+        executor.spawn(batcher.clone().run(move |read, time| asking.ask(read, time)));
+        let start_thread = |reader: CopyReader| {
             executor.spawn(reader.hub.clone().run());
-            executor.spawn(batcher.clone().run());
             DirectServer::new(Rc::new(CopyBackend {
                 link: link.clone(),
                 reader,
-                batcher,
+                reads: Rc::new(batcher.groups(runtime)),
                 pacer: Pacer::on(runtime),
                 identity: Identity { cluster: CLUSTER, node: node.id, url: String::new() },
                 quota: Default::default(),
             }))
         };
-        let mut threads = vec![start_thread(own.clone(), reads.clone())];
+        let mut threads = vec![start_thread(own.clone())];
         for _ in 0..settings.threads {
             let reader = CopyReader::new(publisher.subscribe(), own.hub.for_another_thread());
             executor.spawn(reader.clone().follow_replica());
-            let reads = reads.clone();
-            let batcher = ReadBatcher::through(runtime, move |timeout| {
-                let reads = reads.clone();
-                async move { reads.confirm(timeout).await }.boxed_local()
-            });
-            threads.push(start_thread(reader, Rc::new(batcher)));
+            threads.push(start_thread(reader));
         }
         Server {
             node: node.id.0 as usize - 1,

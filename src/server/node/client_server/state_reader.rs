@@ -24,7 +24,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::in_flight::{ConnectionShare, InFlightRequests, refused};
 use kvraft_access::{Access, AccessError, Action};
 use kvraft_grpc::copy_backend::pace;
-use kvraft_grpc::read_batcher::ReadBatcher;
+use kvraft_grpc::read_batcher::{ReadBatcher, ReadGroups};
 use kvraft_kv::auth::Requirement;
 use kvraft_kv::{Query, StateMachine};
 use kvraft_net::memory_budget::SMALL_BYTES;
@@ -37,14 +37,15 @@ const MAX_CONCURRENT: usize = 2;
 /// Answers reads from the state, and expensive ones outside the node's thread.
 pub struct StateReader {
     in_flight: Rc<InFlightRequests>,
-    batcher: Rc<ReadBatcher>,
+    reads: ReadGroups,
     permits: Arc<Semaphore>,
 }
 
 impl StateReader {
     /// Creates a reader whose requests go through `in_flight` or `batcher`.
-    pub fn new(in_flight: Rc<InFlightRequests>, batcher: Rc<ReadBatcher>) -> StateReader {
-        StateReader { in_flight, batcher, permits: Arc::new(Semaphore::new(MAX_CONCURRENT)) }
+    pub fn new(in_flight: Rc<InFlightRequests>, batcher: &Rc<ReadBatcher>) -> StateReader {
+        let reads = batcher.groups(&in_flight.budget.runtime);
+        StateReader { in_flight, reads, permits: Arc::new(Semaphore::new(MAX_CONCURRENT)) }
     }
 
     /// True if a read of the current task shares its confirmation with others. A traced read has
@@ -68,7 +69,7 @@ impl StateReader {
             .reserve(share, query.encoded_bytes(), || false)
             .map_err(AccessError::Replica)?;
         if StateReader::is_batched(consistency) {
-            self.batcher.confirm(timeout).await.map_err(AccessError::Replica)?;
+            self.reads.confirm(timeout).await.map_err(AccessError::Replica)?;
         } else {
             let request = Request::Read { query: Query::Revision.encode(), consistency };
             let asked = self.in_flight.submit(share, request, timeout);
@@ -176,9 +177,9 @@ mod tests {
         let replica = NodeReplica { in_flight: in_flight.clone(), share: Rc::default(), copy };
         let connection =
             ConnectionAccess::new(Arc::default(), replica, "native", Remote::default());
-        let batcher = Rc::new(in_flight.read_batcher());
-        tokio::task::spawn_local(batcher.clone().run());
-        let reads = StateReader::new(in_flight.clone(), batcher);
+        let batcher = Rc::new(ReadBatcher::default());
+        tokio::task::spawn_local(in_flight.clone().confirm_reads(batcher.clone()));
+        let reads = StateReader::new(in_flight.clone(), &batcher);
         let asking = tokio::task::spawn_local(async move {
             let (access, read) = (connection.without_token(), (query(), Consistency::Linearizable));
             reads.answer(&access, &Rc::default(), read, TIMEOUT).await.unwrap()

@@ -72,6 +72,7 @@ impl ClientThreads {
                 create_hub: Box::new(node.reader.hub.for_another_thread()),
                 settings: settings.clone(),
                 copies: node.publisher.subscribe(),
+                read_requests: replica.reads.requests.clone(),
                 jobs,
                 to_replica,
             };
