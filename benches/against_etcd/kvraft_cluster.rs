@@ -42,7 +42,10 @@ impl Drop for KvraftCluster {
         if self.running
             && let Err(error) = kvctl(self.home.path(), &["cluster", "down", "--purge"])
         {
-            eprintln!("warning: the cluster under {} may still run: {error}", self.home_text());
+            eprintln!(
+                "warning: the cluster under {} may still run: {error}",
+                self.home().display()
+            );
         }
     }
 }
@@ -55,7 +58,8 @@ fn kvctl(home: &Path, arguments: &[&str]) -> Result<String> {
 fn run_kvctl(mut command: Command, home: &Path, arguments: &[&str]) -> Result<String> {
     let output = command
         .args(arguments)
-        .args(["--name", NAME])
+        .current_dir(home)
+        .env("KVRAFT_NAME", NAME)
         .env("KVRAFT_HOME", home)
         .stdin(Stdio::null())
         .output()
@@ -164,8 +168,9 @@ impl KvraftCluster {
         kvctl(self.home.path(), arguments)
     }
 
-    fn home_text(&self) -> String {
-        self.home.path().display().to_string()
+    /// Returns the directory in which kvctl runs.
+    pub fn home(&self) -> &Path {
+        self.home.path()
     }
 
     /// Returns the addresses of a named client.

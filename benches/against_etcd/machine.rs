@@ -91,6 +91,11 @@ pub struct ResourceUsage {
 }
 
 impl Reading {
+    /// Returns the CPU time of the whole machine between two readings.
+    pub fn busy_seconds_until(&self, later: &Reading) -> f64 {
+        later.busy.saturating_sub(self.busy) as f64 / 100.0
+    }
+
     pub fn until(&self, later: &Reading) -> ResourceUsage {
         let total = later.total.saturating_sub(self.total).max(1);
         let cpu_seconds = later.cpu_seconds - self.cpu_seconds;

@@ -20,6 +20,7 @@
 //! explains most of the difference in failover.
 
 mod client_threads;
+mod commands;
 mod compaction;
 mod etcd;
 mod faults;
@@ -144,8 +145,8 @@ pub struct Options {
     #[arg(long, value_delimiter = ',', value_enum)]
     #[arg(default_values_t = workloads::Workload::value_variants().to_vec())]
     workloads: Vec<workloads::Workload>,
-    /// Factor for the sizes of the workloads `watches`, `list`, `page` and `connections`, and for
-    /// the numbers of clients in the part `overload`.
+    /// Factor for the sizes of the workloads `watches`, `list`, `page` and `connections`, for the
+    /// numbers of clients in the part `overload`, and for the keys of the part `commands`.
     #[arg(long, default_value_t = 1.0)]
     scale: f64,
     /// Cases of the part `sick-nodes`.
@@ -224,6 +225,8 @@ enum Part {
     ClientThreads,
     /// Bytes between the members, for a put and for an idle second.
     PeerBytes,
+    /// The wall time of each command of kvctl, with one key and with a million.
+    Commands,
     /// Fail-over of both stores in each of --cases.
     Faults,
     /// Puts through a healthy follower of both stores, with each of --sicknesses.
@@ -384,6 +387,7 @@ async fn run_part(
         Part::ThirdParty => third_party::run(options, directory.path(), report).await,
         Part::ClientThreads => client_threads::run(options, directory.path(), report).await,
         Part::PeerBytes => peer_bytes::run(options, directory.path(), report).await,
+        Part::Commands => commands::run(options, directory.path(), report),
         Part::Faults => faults.compare_engines(report).await,
         Part::SickNodes => sick_nodes::run(options, directory.path(), report).await,
         Part::Overload => overload::run(options, directory.path(), report).await,

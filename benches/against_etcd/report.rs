@@ -150,6 +150,7 @@ pub struct Report {
     pub sick_nodes: Value,
     pub overload: Value,
     pub peer_bytes: Value,
+    pub commands: Value,
 }
 
 impl Report {
@@ -174,6 +175,7 @@ impl Report {
             sick_nodes: Value::Null,
             overload: Value::Null,
             peer_bytes: Value::Null,
+            commands: Value::Null,
         }
     }
 
@@ -300,7 +302,7 @@ impl Report {
             "client_threads": self.client_threads,
             "third_party": self.third_party, "faults": self.faults, "compaction": self.compaction,
             "stability": self.stability, "recovery": self.recovery, "sick_nodes": self.sick_nodes,
-            "peer_bytes": self.peer_bytes, "overload": self.overload,
+            "peer_bytes": self.peer_bytes, "overload": self.overload, "commands": self.commands,
         });
         let text = serde_json::to_string_pretty(&all)? + "\n";
         std::fs::write(path, text).with_context(|| format!("writing {}", path.display()))?;

@@ -28,7 +28,7 @@ fi
 if [ "$benchmark" = against_etcd ]; then
     # The figures of the README.
     [ $# != 0 ] || set -- --ops put,get --clients 64 --starts 0 --failovers 5 \
-        --parts basic,third-party,client-threads,faults,sick-nodes,overload,compaction
+        --parts basic,third-party,client-threads,faults,sick-nodes,overload,compaction,commands
     need_newest_etcd
     [[ ! $* =~ third-party|client-threads|peer-bytes || -n ${ETCDLOAD:-} ]] || build_etcdload
     [[ $* != *client-threads* ]] || have h2load || apt_install nghttp2-client
