@@ -165,7 +165,8 @@ fn queued_messages_are_delivered_in_order() {
 
 /// Returns the bytes that the last of several copies of `message` takes on the wire.
 async fn size_of_repeat(message: PeerMessage<Message>, reads_deltas: bool) -> usize {
-    let (fixture, link) = (fixture(), link());
+    let fixture = fixture();
+    let link = link();
     let sender = PeerSender {
         link: link.clone(),
         cluster: CLUSTER,

@@ -185,7 +185,8 @@ mod tests {
     #[test]
     fn only_a_slow_or_a_missing_sync_prolongs_the_check() {
         let page = |[fast, slow, pending]: [u64; 3]| {
-            let (name, all) = (LOG.histogram, fast + slow);
+            let name = LOG.histogram;
+            let all = fast + slow;
             Metrics::new(format!(
                 "{name}_bucket{{le=\"0.016\"}} {fast}\n{name}_bucket{{le=\"+Inf\"}} {all}\n\
                  etcd_server_proposals_pending {pending}\n"

@@ -223,7 +223,8 @@ impl Group {
 
     /// Delivers the messages that are in flight now, after they have taken `delay`.
     pub fn hop_slowly(&mut self, delay: Duration) {
-        let (end, arriving) = (self.now + delay, std::mem::take(&mut self.in_flight));
+        let end = self.now + delay;
+        let arriving = std::mem::take(&mut self.in_flight);
         while let Some((due, id)) = self.next_deadline().filter(|(due, _)| *due < end) {
             self.now = self.now.max(due);
             self.with(id, |node, now| node.step(now, Input::Elapsed));
