@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use kvraft_observe::build_info;
+use kvraft_host::observe::build_info;
 
 /// Memory allocator. With the system's, the simulator spends an eighth of its time allocating.
 #[cfg(feature = "jemalloc")]
@@ -10,9 +10,10 @@ use kvraft_observe::build_info;
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
-    kvraft_process::inherited::take_over_signals();
+    kvraft_host::process::inherited::take_over_signals();
     let commit = option_env!("KVRAFT_PROGRAM_COMMIT").or(option_env!("KVRAFT_COMMIT"));
     build_info::init(env!("KVRAFT_PROFILE"), commit.unwrap_or("unknown"));
+    kvraft_supervisor::console::chapter::init(kvraft_learn::CHAPTERS);
     if cfg!(target_feature = "crt-static") {
         kvraft_net::resolver::avoid_nss_modules();
     }

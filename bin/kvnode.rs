@@ -11,15 +11,15 @@ use kvraft_config::clients::MAX_THREADS;
 use kvraft_config::gateway_errors::GatewayErrors;
 use kvraft_config::node_flags::{self, NodeFlags};
 use kvraft_config::{ConfigError, Members, NodeConfig, TimeoutMode};
-use kvraft_discovery::PeerSource;
-use kvraft_limits::Limits;
+use kvraft_host::discovery::PeerSource;
+use kvraft_host::node_files::DataDirectory;
+use kvraft_host::observe::build_info;
 use kvraft_node::RunOptions;
 use kvraft_node::standalone::{self, HostError, HostOptions, Security};
 use kvraft_node::{EXIT_CONFIGURATION, NodeError};
 use kvraft_node::{LostLog, MIN_CLIENT_MEMORY, StartRecord};
-use kvraft_node_files::DataDirectory;
-use kvraft_observe::build_info;
 use kvraft_text::units::parse_size;
+use kvraft_types::limits::Limits;
 
 /// Memory allocator. Each turn of a busy node's event loop allocates and frees thousands of small
 /// blocks. jemalloc does this with about a tenth less CPU time than the system allocator, and holds
@@ -243,7 +243,7 @@ enum Failure {
 }
 
 fn main() -> ExitCode {
-    kvraft_process::inherited::take_over_signals();
+    kvraft_host::process::inherited::take_over_signals();
     let commit = option_env!("KVRAFT_PROGRAM_COMMIT").or(option_env!("KVRAFT_COMMIT"));
     build_info::init(env!("KVRAFT_PROFILE"), commit.unwrap_or("unknown"));
     if cfg!(target_feature = "crt-static") {

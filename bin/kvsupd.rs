@@ -8,8 +8,8 @@ use std::process::ExitCode;
 use clap::Parser;
 
 use kvraft_config::{ClusterConfig, ClusterDirectory, ClusterName, Home};
-use kvraft_observe::{build_info, log};
-use kvraft_process::{command_guard, kernel, reaper};
+use kvraft_host::observe::{build_info, log};
+use kvraft_host::process::{command_guard, kernel, reaper};
 use kvraft_supervisor::{Options, SupervisorExit, guard, launch, run};
 
 const EXAMPLES: &str = "\
@@ -72,9 +72,10 @@ struct Arguments {
 }
 
 fn main() -> ExitCode {
-    kvraft_process::inherited::take_over_signals();
+    kvraft_host::process::inherited::take_over_signals();
     let commit = option_env!("KVRAFT_PROGRAM_COMMIT").or(option_env!("KVRAFT_COMMIT"));
     build_info::init(env!("KVRAFT_PROFILE"), commit.unwrap_or("unknown"));
+    kvraft_supervisor::console::chapter::init(kvraft_learn::CHAPTERS);
     if cfg!(target_feature = "crt-static") {
         kvraft_net::resolver::avoid_nss_modules();
     }
@@ -118,7 +119,7 @@ fn supervise(arguments: Arguments) -> anyhow::Result<()> {
     tracing::subscriber::set_global_default(subscriber)?;
     if let Some(socket) = &arguments.relay {
         kvraft_config::steady_clock::follow(directory.path());
-        return Ok(local.block_on(&runtime, kvraft_relay::run(socket))?);
+        return Ok(local.block_on(&runtime, kvraft_supervisor::relay::run(socket))?);
     }
     let options = Options {
         directory: directory.clone(),

@@ -42,6 +42,6 @@ pub mod testing;
 #[doc(inline)]
 pub use {
     kvraft_checker as verify, kvraft_client as client, kvraft_consensus as consensus,
-    kvraft_etcd_client as etcd_client, kvraft_net::login::Login, kvraft_net::tls,
-    kvraft_protocol::KeyValueClient,
+    kvraft_etcd_client as etcd_client, kvraft_kv::protocol::KeyValueClient,
+    kvraft_net::login::Login, kvraft_net::tls,
 };

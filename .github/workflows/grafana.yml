@@ -7,7 +7,7 @@ on:
       - .github/workflows/grafana.yml
       - dashboards/*.json
       - ops/make/test/grafana.sh
-      - src/cluster/monitoring/**
+      - src/cluster/supervisor/monitoring/**
       - src/cluster/supervisor/metrics.rs
       - tests/grafana_browser/**
   schedule:

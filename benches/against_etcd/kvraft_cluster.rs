@@ -13,7 +13,7 @@ use kvraft_config::retention::Retention;
 use kvraft_config::{Address, ClusterConfig};
 use kvraft_control::{ClusterStatus, SupervisorClient};
 use kvraft_kv::Expected;
-use kvraft_protocol::Consistency;
+use kvraft_kv::protocol::Consistency;
 use kvraft_types::Revision;
 use rustix::process::{Pid, Signal, kill_process};
 

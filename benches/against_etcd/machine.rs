@@ -7,7 +7,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use kvraft_observe::ProcessStats;
+use kvraft_host::observe::ProcessStats;
 use serde::Serialize;
 
 /// Hardware and software needed to interpret the results.

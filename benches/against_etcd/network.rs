@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 use anyhow::{Context, Result};
-use kvraft_ca::SUPERVISOR;
 use kvraft_config::{ClusterConfig, ClusterDirectory, ClusterName, Transport};
+use kvraft_host::ca::SUPERVISOR;
 use kvraft_net::tls::{ADMIN, Credentials, TlsFiles};
 
 use crate::Options;

@@ -184,7 +184,7 @@ impl Report {
         let options = &self.options;
         println!(
             "kvraft {} ({}, {}) against etcd {}, both with fsync on",
-            kvraft_observe::VERSION,
+            kvraft_host::observe::VERSION,
             COMMIT,
             self.options.over.as_str(),
             self.etcd_version
@@ -288,7 +288,7 @@ impl Report {
         let all = json!({
             "schema_version": 1,
             "kvraft": {
-                "version": kvraft_observe::VERSION, "commit": COMMIT,
+                "version": kvraft_host::observe::VERSION, "commit": COMMIT,
                 "durability": "fsync", "over": options.over.as_str(),
                 "transport": options.transport, "tls": options.tls, "auth": options.auth,
             },

@@ -57,7 +57,7 @@ pub trait System: Sized {
         self.pids()
             .await?
             .into_iter()
-            .map(|pid| Ok(kvraft_observe::ProcessStats::of_process(pid)?.resident_bytes))
+            .map(|pid| Ok(kvraft_host::observe::ProcessStats::of_process(pid)?.resident_bytes))
             .collect()
     }
 }

@@ -29,7 +29,7 @@ use kvraft_client::{
 };
 use kvraft_config::Address;
 use kvraft_control::Action;
-use kvraft_protocol::Consistency;
+use kvraft_kv::protocol::Consistency;
 use kvraft_types::NodeId;
 
 use crate::{Options, workload};

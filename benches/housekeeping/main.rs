@@ -33,8 +33,8 @@ use clap::Parser;
 use kvraft::testing::Cluster;
 use kvraft_client::load_generator::{Mix, Report, Target, Workload};
 use kvraft_client::{Client, load_generator};
-use kvraft_observe::ProcessStats;
-use kvraft_protocol::Consistency;
+use kvraft_host::observe::ProcessStats;
+use kvraft_kv::protocol::Consistency;
 use kvraft_types::{LogIndex, NodeId};
 
 #[derive(Parser, Debug)]

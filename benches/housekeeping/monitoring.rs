@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use kvraft::testing::Cluster;
 use kvraft_client::load_generator::Workload;
-use kvraft_observe::ProcessStats;
+use kvraft_host::observe::ProcessStats;
 
 use crate::{Options, measure, workload};
 

@@ -38,8 +38,8 @@ use tokio::time::Instant;
 
 use kvraft_client::{Consistency, Options};
 use kvraft_config::{Home, PeerEndpoint, TlsMode};
+use kvraft_host::process::{Identity, Process, Signal};
 use kvraft_net::tls::{cluster_credentials, cluster_mode};
-use kvraft_process::{Identity, Process, Signal};
 use kvraft_supervisor::launch::{self, RequestedSettings, StartOptions, Until};
 use kvraft_supervisor::{leak_check, poll_interval};
 
@@ -60,13 +60,13 @@ pub use kvraft_config::{
     Address, ClusterConfig, ClusterDirectory, ClusterName, DiskFaultPolicy, Durability, SlowMotion,
     Transport,
 };
-pub use kvraft_consensus::Lie;
 pub use kvraft_control::{
     Action, Cause, ClusterStatus, ControlError, ControlRefusal, Event, EventKind, HealResult,
     Health, HealthReport, InjectionResult, LeaderTransfer, LinkTraffic, MembershipIntent,
     NodeState, NodeStatus, PeerStatus, Problem, ProblemKind, RefusalKind, Retired, Role,
     ServedRequests, SnapshotResult, State, Stopped, SupervisorClient,
 };
+pub use kvraft_core_api::Lie;
 pub use kvraft_net::tls::Credentials;
 pub use kvraft_supervisor::launch::{LaunchError, ShutdownReport};
 pub use kvraft_supervisor::leak_check::LeakReport;

@@ -5,7 +5,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use kvraft_scenario::{Scenario, Source, read};
+use kvraft_chaos::scenario::{Scenario, Source, read};
 use kvraft_sim::{Report, SimulationOptions};
 
 /// Number of seeds per scenario: enough to check that its expectations still hold.
@@ -209,5 +209,8 @@ fn a_listed_client_keeps_the_name_follower() {
     let steps = "clients = [\"follower\"]\n[[step]]\ndo = \"partition 1,follower\"\nfor = \"2s\"\n";
     let scenario = small("client", steps);
     let action = &scenario.steps[0].action;
-    assert!(matches!(action, kvraft_scenario::action::StepAction::ClientFault(_)), "{action:?}");
+    assert!(
+        matches!(action, kvraft_chaos::scenario::action::StepAction::ClientFault(_)),
+        "{action:?}"
+    );
 }

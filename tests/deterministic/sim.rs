@@ -8,9 +8,6 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use kvraft_consensus::raft::Raft;
-use kvraft_known_bugs::{
-    AccessBug, Bug, ByzantineBug, EnabledBug, KnownBug, PeerBug, RepairBug, StoreBug,
-};
 use kvraft_sim::bug_search::{BugSearch, search_for_access};
 use kvraft_sim::known_bug_search::{algorithm_of, first_seed, search_for};
 use kvraft_sim::saved_run::SavedRun;
@@ -19,6 +16,9 @@ use kvraft_sim::{
     Algorithm, Bias, Coverage, CoverageEvent, Report, Simulate, SimulatedCore, SimulationOptions,
 };
 use kvraft_sweep::catching_seed;
+use kvraft_types::known_bugs::{
+    AccessBug, Bug, ByzantineBug, EnabledBug, KnownBug, PeerBug, RepairBug, StoreBug,
+};
 
 /// Returns options for short runs. `kvctl sim` and `make soak` use longer ones.
 fn short() -> SimulationOptions {
@@ -322,7 +322,7 @@ fn runs_with_hosts_break_nothing_and_catch_each_of_their_bugs() {
         .for_each(|seed| assert_no_violation(&kvraft_sim::run(seed, &plan)));
     // A founder loses its disk before the state machine has its current version.
     assert_no_violation(&kvraft_sim::run(HOST_SEEDS.start + 252, &SimulationOptions::default()));
-    for bug in kvraft_known_bugs::HostBug::ALL {
+    for bug in kvraft_types::known_bugs::HostBug::ALL {
         let search = kvraft_sim::hosts::search_for(*bug);
         let catches =
             |offset| kvraft_sim::run(HOST_SEEDS.start + offset, &search.plan).broken.is_some();

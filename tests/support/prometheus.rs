@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use kvraft_monitoring::alert_windows::shortened;
+use kvraft_supervisor::monitoring::alert_windows::shortened;
 use serde_json::{Value, json};
 
 use super::cluster::hosts::{Host, free_address};

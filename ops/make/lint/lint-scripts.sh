@@ -44,7 +44,7 @@ done
 tsc --project ops/make/lint/tsconfig.json
 
 need_go_modules
-unformatted=$("$(go -C tests/go env GOROOT)/bin/gofmt" -l tests/go src/lab/suite/go)
+unformatted=$("$(go -C tests/go env GOROOT)/bin/gofmt" -l tests/go src/lab/trial/suite/go)
 [ -z "$unformatted" ] || die "run gofmt -w on: $unformatted"
 # Kubernetes takes minutes to compile, so the targets that need it vet their own packages.
 go vet -C tests/go ./client ./porcupine ./recipes ./suite/{reports,specs,store}

@@ -29,15 +29,15 @@ need_wasm_target() {
 # The subshell keeps that Rust away from the other builds.
 build_core() (
     need_wasm_target
-    local options=(--locked --package kvraft-wasm --target "$wasm" --target-dir "$place")
+    local options=(--locked --package kvraft-learn --target "$wasm" --target-dir "$place")
     options+=(--profile wasm)
-    cargo build "${options[@]}"
+    cargo rustc "${options[@]}" --crate-type cdylib
     # `make lint` does not see the code that only this target has.
     if [ "${TESTS:-}" != none ]; then
         need_component clippy clippy
         cargo clippy "${options[@]}" -- -D warnings
     fi
-    PYTHONUTF8=1 python3 ops/make/package/notices.py kvraft-wasm "$wasm" >"$place/notices.txt"
+    PYTHONUTF8=1 python3 ops/make/package/notices.py kvraft-learn "$wasm" >"$place/notices.txt"
 )
 
 need_build_tools
@@ -50,7 +50,7 @@ if [ -z "${KVCTL:-}" ]; then
 fi
 export KVCTL
 {
-    "$KVCTL" learn --embed-core "$place/$wasm/wasm/kvraft_wasm.wasm"
+    "$KVCTL" learn --embed-core "$place/$wasm/wasm/kvraft_learn.wasm"
     echo '<script type="text/plain" id="licences">'
     cat LICENSE "$place/notices.txt" | sed 's/</\&lt;/g'
     echo '</script>'

@@ -8,7 +8,7 @@
 need_build_tools
 have strip || apt_install binutils
 have python3 || apt_install python3
-# src/net/resolver.rs uses the lookups in files and in DNS, which were modules before.
+# src/api/net/resolver.rs uses the lookups in files and in DNS, which were modules before.
 glibc=$(getconf GNU_LIBC_VERSION)
 dpkg --compare-versions "${glibc#glibc }" ge 2.34 ||
     cannot_run "static programs need glibc 2.34 or later, and this is $glibc: use Debian 12"
@@ -84,7 +84,7 @@ cp "$target/lessons/kvraft-lessons.html" "$out"
 say "crates"
 cargo package --locked --workspace --no-verify --allow-dirty --quiet \
     --exclude kvraft-bench --exclude kvraft-fuzz --exclude kvraft-kvnode --exclude kvraft-protogen \
-    --exclude kvraft-sweep --exclude kvraft-wasm
+    --exclude kvraft-sweep
 mkdir "$out/crates"
 cp "$target"/package/*-"$version".crate "$out/crates"
 ls "$out"

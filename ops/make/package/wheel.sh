@@ -15,7 +15,7 @@ scripts=$stage/kvraft-$version.data/scripts
 
 install -D -m 644 -t "$stage/kvraft" ops/python/kvraft/{*.py,py.typed}
 # A script around pytest may replace the PYTHONPATH in which kvctl provides this plugin.
-install -D -m 644 -t "$stage" src/lab/suite/_kvraft_each_test.py
+install -D -m 644 -t "$stage" src/lab/trial/suite/_kvraft_each_test.py
 install -D -s -t "$scripts" "$1"/{kvctl,kvnode,kvsupd}
 install -D -m 644 -t "$info" ops/python/dist-info/*
 install -D -m 644 -t "$info/licenses" LICENSE

@@ -19,8 +19,8 @@ use super::node_selector::NodeSelector;
 use super::{DirectedLink, InvalidFault, partition};
 use crate::link::{MAX_DELAY, Policy};
 use kvraft_config::Region;
-use kvraft_consensus::FaultModel;
-use kvraft_consensus::roster::Change;
+use kvraft_core_api::FaultModel;
+use kvraft_core_api::roster::Change;
 use kvraft_text::units::parse_positive_duration;
 use kvraft_types::{LogIndex, NodeId, Term};
 

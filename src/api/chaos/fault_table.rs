@@ -20,7 +20,7 @@ use super::fault::Fault;
 use super::link::Policy;
 use super::{ClockFault, Effects, FaultId, Flap, NodeFault};
 use kvraft_config::DiskFaultPolicy;
-use kvraft_consensus::Lie;
+use kvraft_core_api::Lie;
 use kvraft_types::NodeId;
 
 /// ID of the entries for the [normal delays](crate::Network). No fault of a live cluster has it.

@@ -46,6 +46,7 @@ pub mod link;
 mod network;
 mod node_selector;
 mod partition;
+pub mod scenario;
 mod skewed_clock;
 
 pub use clock_fault::ClockFault;

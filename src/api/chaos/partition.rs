@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use super::DirectedLink;
-use kvraft_consensus::FaultModel;
+use kvraft_core_api::FaultModel;
 use kvraft_types::NodeId;
 
 type Nodes = BTreeSet<NodeId>;

@@ -16,8 +16,8 @@ use bytes::Bytes;
 
 use super::client::{NodeClient, wire_millis};
 use super::error::{ControlError, not_in_schema, optional_node, text};
-use kvraft_consensus::MembershipChange;
-use kvraft_protocol::{AdminRequest, AdminResult, new_voter};
+use kvraft_core_api::MembershipChange;
+use kvraft_kv::protocol::{AdminRequest, AdminResult, new_voter};
 use kvraft_schema::control_capnp as schema;
 use kvraft_types::{LogIndex, Term};
 

@@ -208,7 +208,7 @@ impl Event {
 mod tests {
     use super::*;
     use kvraft_chaos::{ClusterView, FaultId, FaultSpec, Injection, NodeSelector};
-    use kvraft_consensus::FaultModel;
+    use kvraft_core_api::FaultModel;
 
     fn older(kind: &str, detail: &str) -> Event {
         let line = serde_json::json!({

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use crate::{ClusterStatus, MembershipIntent, NodeState, NodeStatus, State};
 use kvraft_chaos::Fault;
-use kvraft_consensus::Configuration;
-use kvraft_consensus::roster::{Absence, Change, Roster};
+use kvraft_core_api::Configuration;
+use kvraft_core_api::roster::{Absence, Change, Roster};
 use kvraft_health::{
     ClusterObservation, HealthReport, LogProgress, MemberObservation, Outage, PeerProgress, Silence,
 };

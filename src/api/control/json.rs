@@ -35,7 +35,7 @@ mod tests {
     use super::*;
     use crate::{MonitoringRequest, MonitoringStatus, Throughput, VerdictReport};
     use kvraft_chaos::{ClusterView, Fault, FaultId, FaultSpec, Healed, Injection, Links};
-    use kvraft_consensus::FaultModel;
+    use kvraft_core_api::FaultModel;
     use kvraft_rpc::Limits;
     use kvraft_schema::control_capnp::supervisor::faults_results;
     use kvraft_types::NodeId;

@@ -25,6 +25,7 @@ mod client;
 mod convert;
 mod error;
 mod event;
+pub mod evidence;
 mod faults;
 pub mod health;
 mod hold;

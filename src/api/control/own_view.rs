@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{NodeStatus, Role};
-use kvraft_consensus::FaultModel;
+use kvraft_core_api::FaultModel;
 use kvraft_health::{ClusterObservation, Condition, Health, MemberObservation, Trouble};
 use kvraft_types::NodeId;
 

@@ -6,11 +6,11 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 
 use super::traffic::{LinkTraffic, ServedRequests};
+use crate::evidence::evidence_file;
+use crate::evidence::keys::public_keys_file;
 use kvraft_chaos::{ClusterView, Fault, Network};
 use kvraft_config::{Address, Durability, SlowMotion, Transport};
-use kvraft_consensus::{Algorithm, FaultModel};
-use kvraft_evidence::evidence_file;
-use kvraft_evidence::keys::public_keys_file;
+use kvraft_core_api::{Algorithm, FaultModel};
 use kvraft_health::{Condition, HealthReport};
 use kvraft_types::{ClusterId, LogIndex, NodeId, Revision, Term};
 
@@ -49,9 +49,9 @@ words! {
     }
 }
 
-impl From<kvraft_consensus::Role> for Role {
-    fn from(role: kvraft_consensus::Role) -> Role {
-        use kvraft_consensus::Role as Core;
+impl From<kvraft_core_api::Role> for Role {
+    fn from(role: kvraft_core_api::Role) -> Role {
+        use kvraft_core_api::Role as Core;
         match role {
             Core::Follower => Role::Follower,
             Core::PreCandidate => Role::PreCandidate,

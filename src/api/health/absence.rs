@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use crate::{ClusterObservation, Failure, LongestLog, MemberObservation, Stall};
-use kvraft_consensus::roster::{Absence, Member, MemberRole, Roster};
+use kvraft_core_api::roster::{Absence, Member, MemberRole, Roster};
 use kvraft_types::NodeId;
 
 impl ClusterObservation {

@@ -6,7 +6,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::ElectionTimeout;
-use kvraft_consensus::speed::{Handover, Impairment};
+use kvraft_core_api::speed::{Handover, Impairment};
 use kvraft_types::{LogIndex, NodeId, Revision, Term};
 
 /// Facts about its health that a member reports.

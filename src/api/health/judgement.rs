@@ -7,7 +7,7 @@ use crate::{
     Access, Alarm, ClusterObservation, DatabaseSize, ElectionTimeout, Health, HealthReport,
     MemberObservation, Outage, Problem, ProblemKind, Silence, Stall, StateSummary,
 };
-use kvraft_consensus::roster::{Absence, Member, Roster};
+use kvraft_core_api::roster::{Absence, Member, Roster};
 use kvraft_types::NodeId;
 
 /// Judges the health of a cluster.

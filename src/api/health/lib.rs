@@ -10,7 +10,7 @@
 //! Each member measures whether its clients can read and write, and reports a [`Failure`] in the
 //! [`Condition`] beside its status. [`judge`] turns these observations into one [`HealthReport`],
 //! whichever engine the members run and however they were reached. Every command, page, event and
-//! metric shows that report. The report also describes each [member](kvraft_consensus::roster), so
+//! metric shows that report. The report also describes each [member](kvraft_core_api::roster), so
 //! that guards and clients need no opinion of their own on who counts.
 //!
 //! Known causes explain a failure. They also stand in for a result that does not exist, because an

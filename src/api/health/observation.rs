@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use crate::{Condition, DatabaseSize, Failure};
-use kvraft_consensus::roster::{Absence, Roster};
-use kvraft_consensus::{Configuration, FaultModel};
+use kvraft_core_api::roster::{Absence, Roster};
+use kvraft_core_api::{Configuration, FaultModel};
 use kvraft_types::NodeId;
 
 /// Known facts about a cluster at one moment.

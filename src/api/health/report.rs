@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use strum::{IntoStaticStr, VariantArray};
 
 use crate::ElectionTimeout;
-use kvraft_consensus::roster::{Absence, Member};
+use kvraft_core_api::roster::{Absence, Member};
 use kvraft_types::{LogIndex, NodeId};
 
 /// Health of a cluster.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::{ClusterObservation, MemberObservation};
-use kvraft_consensus::speed::{Handover, Impairment};
+use kvraft_core_api::speed::{Handover, Impairment};
 
 /// Difference that a busy machine can cause by itself.
 const MARGIN: Duration = Duration::from_millis(40);

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::*;
-use kvraft_consensus::roster::Absence;
-use kvraft_consensus::{Configuration, FaultModel};
+use kvraft_core_api::roster::Absence;
+use kvraft_core_api::{Configuration, FaultModel};
 use kvraft_types::{LogIndex, NodeId, Revision, Term};
 
 /// Returns a healthy cluster that node 1 leads.

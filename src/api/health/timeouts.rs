@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use kvraft_consensus::Timeouts;
+use kvraft_core_api::Timeouts;
 use kvraft_types::NodeId;
 
 /// Election timeout of a node that adapts it, and the measurements that it follows.

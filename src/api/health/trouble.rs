@@ -3,7 +3,7 @@
 use strum::{IntoStaticStr, VariantArray};
 
 use crate::{HealthReport, ProblemKind};
-use kvraft_consensus::roster::Absence;
+use kvraft_core_api::roster::Absence;
 use kvraft_types::NodeId;
 
 /// Problem of a node. A diagnosis lists the problems in this order.

@@ -22,10 +22,10 @@ use futures::future::BoxFuture;
 use futures::{AsyncRead, FutureExt};
 
 use super::segment_table::{Table, WORD_BYTES, read_table};
-use kvraft_limits::ledger::Class;
 use kvraft_net::memory_budget::{MemoryBudget, Reservation, SMALL_BYTES};
 use kvraft_net::pacer::Pacer;
 use kvraft_net::stall_timer::StallTimer;
+use kvraft_types::limits::ledger::Class;
 
 /// A native client may stall for any time while memory is plentiful.
 const STALL_TIMEOUT: Duration = Duration::MAX;

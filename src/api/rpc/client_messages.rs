@@ -9,8 +9,8 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::member_messages::{self, node, text};
-use kvraft_codec::CodecError;
-use kvraft_protocol::{Consistency, LeaseRequest, RefusalReason, Request, Response};
+use kvraft_kv::protocol::{Consistency, LeaseRequest, RefusalReason, Request, Response};
+use kvraft_schema::CodecError;
 use kvraft_schema::client_capnp as schema;
 use kvraft_types::{ClusterId, LeaseId, LogIndex, NodeId, Revision, Term, TraceContext};
 

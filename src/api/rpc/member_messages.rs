@@ -1,8 +1,8 @@
 //! Conversion of clients' membership changes from and to Rust types.
 
-use kvraft_codec::CodecError;
 use kvraft_config::PeerUrls;
-use kvraft_protocol::{MemberRefusal, MemberRequest, MemberResult};
+use kvraft_kv::protocol::{MemberRefusal, MemberRequest, MemberResult};
+use kvraft_schema::CodecError;
 use kvraft_schema::client_capnp as schema;
 use kvraft_types::NodeId;
 

@@ -3,6 +3,10 @@
 #![allow(clippy::all, clippy::pedantic, rustdoc::all, missing_docs, unused_qualifications)]
 #![allow(clippy::unimplemented, reason = "the generator writes it")]
 
+mod error;
+
+pub use error::CodecError;
+
 capnp::generated_code!(pub mod log_capnp);
 capnp::generated_code!(pub mod kv_capnp);
 capnp::generated_code!(pub mod peer_capnp);

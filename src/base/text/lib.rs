@@ -3,6 +3,7 @@
 //! Windows programs save text with a byte-order mark, or as UTF-16. All code that reads a user's
 //! text file therefore uses [`decode`] or a [`TextReader`].
 
+pub mod advice;
 mod decoding;
 pub mod diagnostic;
 pub mod limited;

@@ -3,6 +3,8 @@
 //! Each kind of number has its own type, so that a term cannot be passed as an index. The types
 //! have no behavior beyond the arithmetic that makes sense for them.
 
+pub mod known_bugs;
+pub mod limits;
 mod trace;
 
 use std::fmt;

@@ -6,9 +6,9 @@ use tokio::time::{Instant, sleep};
 
 use super::etcd_cluster::EtcdCluster;
 use super::{ClusterHandle, Kind};
-use kvraft_failure::Failure;
-use kvraft_store_client::probe::{self, Connected};
+use kvraft_supervisor::failure::Failure;
 use kvraft_supervisor::remote::{AttachError, Attachment, RemoteOptions};
+use kvraft_supervisor::store_client::probe::{self, Connected};
 
 /// Time limit for an etcd to show that it is one.
 const ETCD_TIMEOUT: Duration = Duration::from_secs(2);

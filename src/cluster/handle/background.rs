@@ -1,7 +1,7 @@
 //! Blocking work on another thread, so that this one can show progress and notice signals.
 
 use super::ClusterHandle;
-use kvraft_failure::Failure;
+use kvraft_supervisor::failure::Failure;
 
 pub async fn run<T: Send + 'static>(
     cluster: &ClusterHandle,

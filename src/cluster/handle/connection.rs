@@ -7,11 +7,11 @@ use super::nodes::select_addresses;
 use super::{ClusterHandle, etcd_api, local_etcd, supervision};
 use kvraft_client::{Client, EndpointState, Options};
 use kvraft_config::{Endpoint, PeerEndpoint};
-use kvraft_evidence::keys::public_keys_file;
-use kvraft_failure::Failure;
+use kvraft_control::evidence::keys::public_keys_file;
 use kvraft_net::tls::Credentials;
-use kvraft_store_client::probe::{self, Connected};
-use kvraft_store_client::{Access, StoreClient};
+use kvraft_supervisor::failure::Failure;
+use kvraft_supervisor::store_client::probe::{self, Connected};
+use kvraft_supervisor::store_client::{Access, StoreClient};
 use kvraft_types::NodeId;
 
 /// Time limit for connecting to a cluster whose supervisor is gone, and which is probably down.

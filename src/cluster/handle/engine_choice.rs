@@ -6,8 +6,8 @@ use super::etcd_program::{check_program, find_program};
 use kvraft_config::etcd::{EtcdSettings, settings_file};
 use kvraft_config::gateway_errors::GatewayErrors;
 use kvraft_config::{ClusterConfig, ClusterDirectory};
-use kvraft_engine::{Engine, EngineSettings, Etcd, Kvraft, etcd_settings};
-use kvraft_failure::Failure;
+use kvraft_supervisor::engine::{Engine, EngineSettings, Etcd, Kvraft, etcd_settings};
+use kvraft_supervisor::failure::Failure;
 use kvraft_supervisor::settings_check::check_files;
 
 const GATEWAY_ERRORS_OF_ETCD: &str =
@@ -75,7 +75,7 @@ impl EngineChoice<'_> {
     /// Refuses a choice that differs from the one with which the cluster was created.
     pub fn check_existing(self, directory: &ClusterDirectory) -> Result<(), Failure> {
         let path = directory.path();
-        let existing = kvraft_engine::of(path).name();
+        let existing = kvraft_supervisor::engine::of(path).name();
         if self.name.is_some_and(|name| name.as_str() != existing)
             || (self.has_settings() && existing != Etcd.name())
         {

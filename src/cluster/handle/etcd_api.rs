@@ -9,7 +9,7 @@ use super::{ClusterHandle, Kind, local_etcd};
 use kvraft_config::{ClusterDirectory, Endpoint, NodeConfig};
 use kvraft_control::SupervisorClient;
 use kvraft_etcd_client::{Client, Options, is_etcd};
-use kvraft_failure::Failure;
+use kvraft_supervisor::failure::Failure;
 
 /// Creates a client without connecting. Also returns the directory of a cluster of this machine.
 pub fn client(

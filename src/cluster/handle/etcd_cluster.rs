@@ -8,8 +8,8 @@ use super::nodes::not_among;
 use super::{ClusterHandle, Operator};
 use kvraft_etcd_client::survey::{Contact, Survey, SurveyedMember, is_list_of_proxies, lacks_role};
 use kvraft_etcd_client::{Client, Error, Kind, Options};
-use kvraft_failure::Failure;
 use kvraft_net::tls::Credentials;
+use kvraft_supervisor::failure::Failure;
 use kvraft_types::NodeId;
 
 /// Next step for what does not work through a proxy.

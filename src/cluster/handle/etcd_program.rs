@@ -6,8 +6,8 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use kvraft_config::etcd::{self, EtcdSettings};
-use kvraft_failure::Failure;
-use kvraft_process::path_search::first_program;
+use kvraft_host::process::path_search::first_program;
+use kvraft_supervisor::failure::Failure;
 
 const VERSION_TIMEOUT: Duration = Duration::from_secs(10);
 

@@ -2,12 +2,12 @@
 
 use super::etcd_cluster::EtcdCluster;
 use super::{ClusterHandle, Kind, etcd_api, local_etcd, supervision};
-use kvraft_advice::{Advice, Kvctl};
-use kvraft_diagnosis::remedy::{self, Store};
-use kvraft_doctor::{DoctorCheck, Endpoints, check_etcd, check_local_store, check_standalone};
+use crate::doctor::{DoctorCheck, Endpoints, check_etcd, check_local_store, check_standalone};
 use kvraft_etcd_client::survey::{Survey, SurveyedMember};
 use kvraft_etcd_client::{Options, health};
-use kvraft_failure::Failure;
+use kvraft_supervisor::diagnosis::remedy::{self, Store};
+use kvraft_supervisor::failure::Failure;
+use kvraft_text::advice::{Advice, Kvctl};
 use kvraft_types::NodeId;
 
 pub struct Findings {

@@ -10,7 +10,10 @@
 mod attach;
 mod background;
 pub mod backup;
+pub mod backup_cipher;
+pub mod backup_file;
 mod connection;
+pub mod doctor;
 mod engine_choice;
 mod etcd_api;
 mod etcd_cluster;
@@ -36,19 +39,19 @@ use std::fmt;
 use std::rc::Rc;
 use std::time::Duration;
 
-use kvraft_advice::{Advice, Command};
 use kvraft_config::{ClusterDirectory, ClusterName, Home, LayoutError, NodeConfig};
 use kvraft_control::{ClusterStatus, SupervisorClient};
-use kvraft_diagnosis::remedy::Store;
-use kvraft_diagnosis::{Access, Diagnosis};
-use kvraft_engine::{Engine, Etcd, Kvraft, driver_of};
 use kvraft_etcd_client::survey::Survey;
-use kvraft_failure::Failure;
 use kvraft_net::login::Login;
 use kvraft_net::tls::Credentials;
+use kvraft_supervisor::diagnosis::remedy::Store;
+use kvraft_supervisor::diagnosis::{Access, Diagnosis};
+use kvraft_supervisor::engine::{Engine, Etcd, Kvraft, driver_of};
+use kvraft_supervisor::failure::Failure;
 use kvraft_supervisor::launch::{LaunchError, Until};
 use kvraft_supervisor::remote::Attachment;
 use kvraft_supervisor::rolling_restart::RestartOptions;
+use kvraft_text::advice::{Advice, Command};
 use kvraft_types::NodeId;
 
 use backup::{Backup, BackupRequest};
@@ -62,8 +65,8 @@ pub use connection::{Connection, Route};
 pub use engine_choice::{EngineChoice, EngineName, check_config, save_engine};
 pub use etcd_cluster::{behind_proxy, with_timeout};
 pub use examination::Findings;
-pub use kvraft_store_client::StoreClient;
-pub use kvraft_store_client::messages::key_value;
+pub use kvraft_supervisor::store_client::StoreClient;
+pub use kvraft_supervisor::store_client::messages::key_value;
 pub use operator::{Operator, ProgressLine};
 pub use selection::{Selection, check_schemes};
 pub use trial_scope::{KeyAccess, TrialScope};
@@ -268,7 +271,7 @@ impl ClusterHandle {
     }
 
     /// Runs the doctor's checks of a local cluster's members. There are none unless it runs.
-    pub async fn examine_local(&self) -> Result<Vec<kvraft_doctor::DoctorCheck>, Failure> {
+    pub async fn examine_local(&self) -> Result<Vec<crate::doctor::DoctorCheck>, Failure> {
         examination::examine_local(self).await
     }
 

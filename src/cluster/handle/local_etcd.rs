@@ -5,7 +5,7 @@ use super::{ClusterHandle, Kind};
 use kvraft_config::etcd::{PROCESS_NAME, data_directory};
 use kvraft_config::{Address, Endpoint, NodeConfig};
 use kvraft_etcd_client::{Client, Options};
-use kvraft_failure::Failure;
+use kvraft_supervisor::failure::Failure;
 use kvraft_types::NodeId;
 
 /// True if data commands go to such a cluster. The environment may have the sockets of another one.
@@ -46,6 +46,7 @@ pub fn client(cluster: &ClusterHandle, node: Option<NodeId>) -> Result<Client, F
 
 /// Another etcd may have taken the port of a member that is down, and would accept its requests.
 fn endpoint_if_running(node: &NodeConfig) -> Option<String> {
-    let found = kvraft_process::running(PROCESS_NAME, &data_directory(&node.directory)).ok()?;
+    let found =
+        kvraft_host::process::running(PROCESS_NAME, &data_directory(&node.directory)).ok()?;
     found.first().and(node.grpc).map(|address| address.to_string())
 }

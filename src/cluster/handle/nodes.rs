@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use super::ClusterHandle;
 use kvraft_config::{ClusterConfig, ClusterDirectory, NodeConfig};
-use kvraft_failure::Failure;
+use kvraft_supervisor::failure::Failure;
 use kvraft_supervisor::state::StateFile;
 use kvraft_types::NodeId;
 

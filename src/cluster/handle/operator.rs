@@ -5,9 +5,9 @@ use futures::future::LocalBoxFuture;
 use kvraft_config::ClusterDirectory;
 use kvraft_control::SupervisorClient;
 use kvraft_etcd_client::survey::SurveyedMember;
-use kvraft_failure::Failure;
 use kvraft_net::login::Login;
 use kvraft_net::tls::Credentials;
+use kvraft_supervisor::failure::Failure;
 
 pub trait Operator {
     /// Returns the user to act as, if any. The handle asks only when it needs one, because the

@@ -9,16 +9,16 @@ use std::time::Duration;
 use super::member::add_node;
 use super::restore::raise_survivor;
 use super::{ClusterHandle, Kind};
-use kvraft_advice::{Advice, Command, Kvctl};
 use kvraft_control::SupervisorClient;
-use kvraft_failure::Failure;
 use kvraft_health::HealthReport;
-use kvraft_hosts::revision_jump::RevisionJump;
+use kvraft_replica::hosts::revision_jump::RevisionJump;
+use kvraft_supervisor::failure::Failure;
 use kvraft_supervisor::launch::{self, LaunchError, StartOptions};
 use kvraft_supervisor::recover::etcd::ForcedRecovery;
 use kvraft_supervisor::recover::{
     self, Comparison, RecoverError, Recovery, RecoveryPlan, RecoveryResult,
 };
+use kvraft_text::advice::{Advice, Command, Kvctl};
 use kvraft_types::NodeId;
 
 pub struct RecoveryRequest {

@@ -2,7 +2,7 @@
 
 use super::{ClusterHandle, token};
 use kvraft_control::SupervisorClient;
-use kvraft_failure::Failure;
+use kvraft_supervisor::failure::Failure;
 use kvraft_supervisor::rolling_restart::{self, RestartOptions};
 use kvraft_types::NodeId;
 

@@ -1,9 +1,9 @@
 //! The way in which the user has named a cluster.
 
-use kvraft_advice::{Advice, Kvctl};
 use kvraft_config::{ClusterName, Endpoint};
-use kvraft_failure::Failure;
 use kvraft_net::tls::Credentials;
+use kvraft_supervisor::failure::Failure;
+use kvraft_text::advice::{Advice, Kvctl};
 
 #[derive(Clone, Debug)]
 pub struct Selection {

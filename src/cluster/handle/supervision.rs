@@ -3,7 +3,7 @@
 use super::ClusterHandle;
 use kvraft_config::ClusterDirectory;
 use kvraft_control::{ClusterStatus, ControlError, SupervisorClient};
-use kvraft_failure::Failure;
+use kvraft_supervisor::failure::Failure;
 use kvraft_supervisor::launch::{self, LaunchError, StartOptions};
 
 /// Maximum number of attempts if a supervisor accepts the connection and then breaks it.

@@ -11,7 +11,7 @@ use super::{ClusterHandle, Kind, local_etcd};
 use kvraft_config::etcd::TOKEN_FILE_PREFIX;
 use kvraft_control::SupervisorClient;
 use kvraft_etcd_client::{AuthError, Reason};
-use kvraft_failure::Failure;
+use kvraft_supervisor::failure::Failure;
 
 /// Lends a token until the result is dropped. Returns `None` without a user or a need for one.
 pub async fn lend(

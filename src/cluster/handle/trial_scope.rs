@@ -3,8 +3,8 @@
 use super::etcd_cluster::{self, EtcdCluster};
 use super::{ClusterHandle, Kind};
 use kvraft_etcd_client::survey::Survey;
-use kvraft_failure::Failure;
 use kvraft_net::tls::Credentials;
+use kvraft_supervisor::failure::Failure;
 
 pub enum TrialScope<'a> {
     /// A supervisor injects faults, and reports on the nodes.

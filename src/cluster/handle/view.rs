@@ -8,12 +8,12 @@ use super::etcd_cluster::EtcdCluster;
 use super::{ClusterHandle, Kind, supervision};
 use kvraft_config::Endpoint;
 use kvraft_control::{ClusterStatus, SupervisorClient};
-use kvraft_diagnosis::Diagnosis;
-use kvraft_diagnosis::remedy::Store;
 use kvraft_etcd_client::health::judge;
 use kvraft_etcd_client::survey::Survey;
-use kvraft_failure::{Cause, Failure};
 use kvraft_health::HealthReport;
+use kvraft_supervisor::diagnosis::Diagnosis;
+use kvraft_supervisor::diagnosis::remedy::Store;
+use kvraft_supervisor::failure::{Cause, Failure};
 use kvraft_supervisor::launch::{self, Until};
 
 /// Pause between two surveys of a cluster that is not ready.

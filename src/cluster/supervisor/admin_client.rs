@@ -21,11 +21,11 @@ use super::engine::RefusedChange;
 use super::leadership::Leadership;
 use super::nodes::Nodes;
 use super::refusal::Refusal;
-use kvraft_consensus::MembershipChange;
 use kvraft_control::{
     ControlError, EventKind, LeaderTransfer, NodeClient, NodeStatus, Role, SnapshotResult, State,
 };
-use kvraft_protocol::{AdminRequest, AdminResult};
+use kvraft_core_api::MembershipChange;
+use kvraft_kv::protocol::{AdminRequest, AdminResult};
 use kvraft_types::NodeId;
 
 /// Interval between two looks at the leader.

@@ -29,23 +29,22 @@ use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
-use super::core_choice::hard_state_format;
 use super::directory_lock::lock;
 use super::engine::EngineSettings;
 use super::launch::{FORMER_PATHS_FILE, removal};
 use super::offline_log::{self, OfflineError};
 use super::state::{Mode, StateError, StateFile};
+use crate::failure::Failure;
 use kvraft_config::etcd::settings_file;
 use kvraft_config::{
     ClusterConfig, ClusterDirectory, ConfigError, Home, HostPort, LayoutError, Members,
     NodeDirectory, create_file, in_use, json_file, new_cluster_id,
 };
-use kvraft_consensus::SnapshotMetadata;
-use kvraft_failure::Failure;
+use kvraft_core_api::SnapshotMetadata;
 use kvraft_grpc::snapshot::{self, UnwrapError};
-use kvraft_hosts::enrolment::voters_at;
-use kvraft_hosts::generation::GenerationRecord;
 use kvraft_kv::StateMachine;
+use kvraft_replica::hosts::enrolment::voters_at;
+use kvraft_replica::hosts::generation::GenerationRecord;
 use kvraft_storage::snapshot_format::{Item, SNAPSHOT_VERSION, SnapshotDecoder};
 use kvraft_storage::{Identity, LogOptions};
 use kvraft_types::{ClusterId, LogIndex, NodeId, Revision, Term};
@@ -330,7 +329,7 @@ fn remove_abandoned(home: &Home, prefix: &str) {
     for entry in fs::read_dir(home.path()).into_iter().flatten().flatten() {
         let name = entry.file_name();
         let pid = name.to_str().and_then(|name| name.strip_prefix(prefix)?.parse().ok());
-        if pid.is_some_and(|pid| matches!(kvraft_process::Identity::of(pid), Ok(None))) {
+        if pid.is_some_and(|pid| matches!(kvraft_host::process::Identity::of(pid), Ok(None))) {
             let _ = fs::remove_dir_all(entry.path());
         }
     }
@@ -426,8 +425,8 @@ fn seed_log(
     mark: &SnapshotMetadata,
     machine: &StateMachine,
 ) -> Result<(), BackupError> {
-    let (mut parts, format) = (machine.snapshot(), hard_state_format());
-    offline_log::seed(log, identity, format, segment_bytes, mark, &mut || Ok(parts.next()))?;
+    let mut parts = machine.snapshot();
+    offline_log::seed(log, identity, segment_bytes, mark, &mut || Ok(parts.next()))?;
     Ok(())
 }
 

@@ -11,8 +11,8 @@ use super::state::StateFile;
 use kvraft_chaos::Fault;
 use kvraft_config::{ClusterConfig, ClusterDirectory};
 use kvraft_control::EventKind;
-use kvraft_evidence::keys::{PublicKeys, public_keys_file};
-use kvraft_evidence::{EvidenceFile, evidence_file};
+use kvraft_control::evidence::keys::{PublicKeys, public_keys_file};
+use kvraft_control::evidence::{EvidenceFile, evidence_file};
 use kvraft_kv::version::LATEST_VERSION;
 use kvraft_types::NodeId;
 

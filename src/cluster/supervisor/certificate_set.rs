@@ -1,10 +1,10 @@
 //! The certificates that a cluster needs for itself.
 
 use crate::state::StateFile;
-use kvraft_ca::authority::Authority;
-use kvraft_ca::ledger::Subject;
-use kvraft_ca::{CertificateError, SUPERVISOR, has_certificates, node_name};
 use kvraft_config::{ClusterConfig, ClusterDirectory, PeerEndpoint};
+use kvraft_host::ca::authority::Authority;
+use kvraft_host::ca::ledger::Subject;
+use kvraft_host::ca::{CertificateError, SUPERVISOR, has_certificates, node_name};
 use kvraft_net::tls::{ADMIN, PeerName};
 
 /// Issues the cluster's own certificates that are missing, outdated or due for renewal, and revokes
@@ -31,5 +31,5 @@ pub fn provide(
             Some(_) => retired.push(node_name(*id)),
         }
     }
-    kvraft_ca::maintain(&mut authority, subjects, &retired)
+    kvraft_host::ca::maintain(&mut authority, subjects, &retired)
 }

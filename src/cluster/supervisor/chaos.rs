@@ -14,7 +14,7 @@
 //!
 //! - *A node is paused.* The notification waits in its socket until it resumes. The client does not
 //!   wait for that: the response lists the nodes that have not confirmed.
-//! - *The supervisor dies during a pause.* A timed pause has a [guard](kvraft_process::guard).
+//! - *The supervisor dies during a pause.* A timed pause has a [guard](kvraft_host::process::guard).
 //! - *An operator or another program starts or resumes a node.* The faults that kept it down or
 //!   paused lose that node, and end with their last one.
 //! - *The members change.* Each fault is [resolved again](kvraft_chaos::for_members).
@@ -57,11 +57,11 @@ use kvraft_chaos::{
     without_node,
 };
 use kvraft_config::steady_clock::steady_millis;
-use kvraft_consensus::roster::Change;
 use kvraft_control::named_clients::{ClientInjectionResult, check_known};
 use kvraft_control::{
     Action, Cause, EndedFault, EventKind, HealResult, InjectionResult, Role, State,
 };
+use kvraft_core_api::roster::Change;
 use kvraft_types::NodeId;
 
 /// Maximum number of active faults.

@@ -16,16 +16,16 @@ use tokio::sync::watch;
 use crate::engine::{self, Driver};
 use crate::events::{EventLog, new_event};
 use crate::metrics::Metrics;
+use crate::monitoring::files::{Labels, Target, Targets};
+use crate::monitoring::{MonitoredCluster, MonitoringAddresses, MonitoringSettings};
 use crate::refusal::Refusal;
 use crate::remote::cluster::RemoteCluster;
 use crate::settings_check::check_files;
 use crate::state::{NodeRecord, StateFile, addresses_in};
 use kvraft_config::{Address, ClusterConfig, ClusterDirectory, applied};
 use kvraft_control::{Event, EventKind, Stopped, VerdictReport};
-use kvraft_monitoring::files::{Labels, Target, Targets};
-use kvraft_monitoring::{MonitoredCluster, MonitoringAddresses, MonitoringSettings};
-use kvraft_process::Notifier;
-use kvraft_process::port_reservation::PortClaims;
+use kvraft_host::process::Notifier;
+use kvraft_host::process::port_reservation::PortClaims;
 use kvraft_types::NodeId;
 
 /// Maximum number of violations that an event lists.
@@ -83,7 +83,7 @@ impl Cluster {
         let (remote, ports, updates, saved, version) = Default::default();
         Cluster {
             engine: engine::driver_of(directory.path()),
-            inode: kvraft_process::inode(directory.path()),
+            inode: kvraft_host::process::inode(directory.path()),
             written: version_of(&directory.supervisor_json()).into(),
             directory,
             config: Rc::new(config).into(),

@@ -11,7 +11,7 @@ use std::{fs, io};
 
 use kvraft_config::etcd::PROCESS_NAME;
 use kvraft_config::{ClusterDirectory, ClusterName, Home};
-use kvraft_process::{Identity, arguments, inode};
+use kvraft_host::process::{Identity, arguments, inode};
 use kvraft_types::NodeId;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,11 +6,11 @@ use std::path::PathBuf;
 
 use fs2::FileExt;
 
+use crate::console::TokenError;
 use crate::state::StateError;
 use kvraft_config::{ClusterDirectory, ConfigError, LayoutError, LockedFile};
-use kvraft_console::TokenError;
-use kvraft_observe::{HttpError, MetricError};
-use kvraft_process::spawn::ProgramNotFound;
+use kvraft_host::observe::{HttpError, MetricError};
+use kvraft_host::process::spawn::ProgramNotFound;
 use kvraft_rpc::TransportError;
 
 /// Error that prevents a supervisor from running.

@@ -21,9 +21,9 @@ use crate::{progress, rescue};
 use kvraft_config::create_file;
 use kvraft_config::etcd::settings_file;
 use kvraft_control::EventKind;
-use kvraft_evidence::keys::public_keys_file;
-use kvraft_process::inode;
-use kvraft_process::spawn::reopen_stderr;
+use kvraft_control::evidence::keys::public_keys_file;
+use kvraft_host::process::inode;
+use kvraft_host::process::spawn::reopen_stderr;
 use kvraft_rpc::KeptSocket;
 
 const INTERVAL: Duration = Duration::from_secs(1);

@@ -93,7 +93,9 @@ impl EventLog {
     /// True if the open file is no longer the one at the history's path.
     pub(crate) fn is_file_lost(&self) -> bool {
         let open = self.file.as_ref().and_then(|file| file.metadata().ok());
-        open.is_some_and(|open| kvraft_process::inode(&self.path) != Some((open.dev(), open.ino())))
+        open.is_some_and(|open| {
+            kvraft_host::process::inode(&self.path) != Some((open.dev(), open.ino()))
+        })
     }
 
     /// Opens the file at the history's path. If that is empty, it gets the events in memory.

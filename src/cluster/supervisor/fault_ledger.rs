@@ -9,7 +9,7 @@ use kvraft_chaos::client::ClientFault;
 use kvraft_chaos::{Effects, Fault, FaultId, FaultTable, Network};
 use kvraft_config::steady_clock::{steady_millis, to_calendar};
 use kvraft_control::relay::{Ports, Recording, RegionLink};
-use kvraft_process::Identity;
+use kvraft_host::process::Identity;
 use kvraft_types::NodeId;
 
 /// Faults in the state file.

@@ -188,8 +188,8 @@ mod tests {
 
     use super::*;
     use kvraft_config::Durability;
-    use kvraft_consensus::raft::HardState;
-    use kvraft_consensus::{Configuration, Entry, Payload, Persist};
+    use kvraft_core_api::TermAndVote;
+    use kvraft_core_api::{Configuration, Entry, Payload, Persist};
     use kvraft_storage::{FileDisk, Identity, LogOptions, SegmentLog};
     use kvraft_types::{ClusterId, Instant, NodeId, Term, WriteId};
 
@@ -204,7 +204,7 @@ mod tests {
         let (mut log, _) = SegmentLog::open(disk, identity, options).unwrap();
         for number in 1..=count {
             let payload = Payload::Command("a command".into());
-            log.append(&Persist::<HardState> {
+            log.append(&Persist::<TermAndVote> {
                 seq: WriteId(number),
                 snapshot: None,
                 discard_log: false,

@@ -5,8 +5,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::daemon::Supervisor;
+use crate::diagnosis::Diagnosis;
 use kvraft_control::EventKind;
-use kvraft_diagnosis::Diagnosis;
 use kvraft_health::timeouts::TimeoutChanges;
 use kvraft_health::{Health, HealthReport, ProblemKind, describe_handover};
 

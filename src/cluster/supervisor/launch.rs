@@ -20,14 +20,14 @@ use tokio::time::{Instant, timeout_at};
 use super::engine::node_processes;
 use super::leak_check;
 use super::state::{Mode, StateError, StateFile};
+use crate::failure::Failure;
 use kvraft_config::in_use::{self, CopiedInUse};
 use kvraft_config::{Address, ClusterDirectory, ConfigError, LayoutError};
 use kvraft_control::{ControlError, SupervisorClient};
-use kvraft_failure::Failure;
-use kvraft_process::spawn::{
+use kvraft_host::process::spawn::{
     ProgramNotFound, detached, last_lines_from, open_stderr_file, program,
 };
-use kvraft_process::{self as process, Process, ProcessList};
+use kvraft_host::process::{self as process, Process, ProcessList};
 
 mod create;
 mod disk_reserve;
@@ -87,7 +87,7 @@ pub enum LaunchError {
     /// The files are intact, but this program cannot read them.
     #[error(
         "a newer kvraft{build} wrote {} (format version {version}), but this is kvraft {}: use the \
-         newer one", path.display(), kvraft_observe::VERSION
+         newer one", path.display(), kvraft_host::observe::VERSION
     )]
     Newer { path: PathBuf, build: String, version: u64 },
     #[error("there is no cluster `{name}`: `kvctl cluster up --name {name}` creates one")]

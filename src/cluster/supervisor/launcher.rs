@@ -41,12 +41,12 @@ use super::tls::ClusterTls;
 use kvraft_config::node_flags::STANDALONE_VARIABLES;
 use kvraft_config::{NodeDirectory, applied, rescue_directory, rescued_files};
 use kvraft_control::{Action, MembershipIntent};
-use kvraft_process::lifecycle::{EXIT_REFUSED, LifecycleAction, StartReason};
-use kvraft_process::program::Program;
-use kvraft_process::spawn::{
+use kvraft_host::process::lifecycle::{EXIT_REFUSED, LifecycleAction, StartReason};
+use kvraft_host::process::program::Program;
+use kvraft_host::process::spawn::{
     detached, last_lines, last_lines_from, last_lines_of, open_stderr_file,
 };
-use kvraft_process::{self as process, Exit, Process, ProcessList, port_holder};
+use kvraft_host::process::{self as process, Exit, Process, ProcessList, port_holder};
 use kvraft_types::NodeId;
 
 /// Timeout of `kvnode init`, which writes one small file.

@@ -19,11 +19,11 @@ use super::directory_lock::{SupervisorError, lock};
 use super::engine::node_processes;
 use super::relay_process;
 use super::state::StateFile;
+use crate::monitoring::Sidecar;
+use crate::monitoring::files::MonitoringPaths;
 use kvraft_config::{Address, ClusterDirectory, ignore_not_found};
-use kvraft_monitoring::Sidecar;
-use kvraft_monitoring::files::MonitoringPaths;
-use kvraft_process::port_holder::pid_of_holder;
-use kvraft_process::{self as process, Identity, ProcessList};
+use kvraft_host::process::port_holder::pid_of_holder;
+use kvraft_host::process::{self as process, Identity, ProcessList};
 
 /// Timeout of a connection to a local port, which is accepted at once or not at all.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(200);

@@ -11,7 +11,7 @@
 //!   adopts them. So only control requests pass through it: no pipes, logs or data.
 //! - Processes are identified by boot, pid and start time, because pids are reused.
 //! - Decisions are made by a state machine without a clock or processes
-//!   ([`kvraft_process::lifecycle`]). The code that carries them out is thin.
+//!   ([`kvraft_host::process::lifecycle`]). The code that carries them out is thin.
 //! - Actions are recorded in the history ([`events`]).
 //! - Taking a cluster down ends with a check for leftover processes, sockets, ports and locks
 //!   ([`leak_check`]).
@@ -20,7 +20,7 @@
 //!
 //! Start with `daemon`, which shows the parts, and with [`state`]. `run` is the supervisor's main
 //! function. [`launch`] starts a supervisor and connects to it. [`remote`] watches a cluster on
-//! other machines. [`kvraft_engine`] holds all that differs if the nodes run a real etcd.
+//! other machines. [`engine`] holds all that differs if the nodes run a real etcd.
 
 mod admin_client;
 pub mod backup;
@@ -31,24 +31,27 @@ mod chaos;
 mod cluster;
 pub mod cluster_processes;
 pub mod consent;
-mod core_choice;
+pub mod console;
 mod daemon;
+pub mod diagnosis;
 mod directory_lock;
 mod directory_watch;
 pub mod engine;
 pub mod events;
+pub mod failure;
 mod fault_distribution;
 mod fault_ledger;
 mod file_damage;
 pub mod fork;
-pub mod hard_state_format;
 mod health_events;
+pub mod kube_apiserver;
 pub mod launch;
 mod launcher;
 mod leadership;
 pub mod leak_check;
 mod membership;
 mod metrics;
+pub mod monitoring;
 mod named_clients;
 mod node_actions;
 mod nodes;
@@ -60,6 +63,7 @@ mod progress;
 mod protection;
 pub mod recover;
 mod refusal;
+pub mod relay;
 mod relay_process;
 pub mod remote;
 mod rescue;
@@ -71,11 +75,12 @@ mod slow_faults;
 pub mod state;
 mod status;
 mod status_poll;
+pub mod store_client;
 #[cfg(test)]
 mod tests;
 mod throughput;
 mod tls;
 
 pub use directory_lock::SupervisorError;
-pub use kvraft_process::guard::guard;
+pub use kvraft_host::process::guard::guard;
 pub use run::{Options, SupervisorExit, run};

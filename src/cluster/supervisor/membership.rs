@@ -35,10 +35,10 @@ use super::nodes::{Nodes, SupervisedNode};
 use super::refusal::Refusal;
 use super::tls::ClusterTls;
 use kvraft_config::{MAX_NODES, Region, Regions};
-use kvraft_consensus::MembershipChange::{self, AddLearner, Promote, Remove};
-use kvraft_consensus::roster::{Absence, Change, MemberRole};
 use kvraft_control::{EventKind, MembershipIntent, NodeStatus, State};
-use kvraft_protocol::AdminRequest;
+use kvraft_core_api::MembershipChange::{self, AddLearner, Promote, Remove};
+use kvraft_core_api::roster::{Absence, Change, MemberRole};
+use kvraft_kv::protocol::AdminRequest;
 use kvraft_types::NodeId;
 
 /// Maximum time for a leader that is being removed to transfer its leadership.

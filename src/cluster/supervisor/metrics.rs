@@ -8,16 +8,16 @@ use std::fmt::Display;
 
 use prometheus::{IntCounter, IntCounterVec};
 
-use kvraft_advice::{Advice, Command, Kvctl};
+use crate::diagnosis::remedy::Store;
+use crate::diagnosis::{Access, Diagnosis};
 use kvraft_chaos::catalog::Layer;
 use kvraft_chaos::client::{self, ClientFault};
 use kvraft_chaos::{Fault, FaultId, FaultKind};
 use kvraft_control::{ClusterStatus, EventKind, State, VerdictReport};
-use kvraft_diagnosis::remedy::Store;
-use kvraft_diagnosis::{Access, Diagnosis};
 use kvraft_health::{HealthReport, ProblemKind, Trouble};
-use kvraft_observe::{MetricError, Registry, report};
-use kvraft_process::lifecycle::StartReason;
+use kvraft_host::observe::{MetricError, Registry, report};
+use kvraft_host::process::lifecycle::StartReason;
+use kvraft_text::advice::{Advice, Command, Kvctl};
 use kvraft_types::NodeId;
 
 /// Possible verdicts of a trial.

@@ -6,7 +6,7 @@ use super::nodes::Nodes;
 use super::refusal::Refusal;
 use kvraft_config::ignore_not_found;
 use kvraft_control::{Action, State, Stopped};
-use kvraft_process::lifecycle::Lifecycle;
+use kvraft_host::process::lifecycle::Lifecycle;
 use kvraft_types::NodeId;
 
 /// Maximum wait for a started node to respond. After that, the client gets an error.

@@ -15,12 +15,12 @@ use crate::cluster::Cluster;
 use crate::events::new_event;
 use crate::state::NodeRecord;
 use kvraft_config::ClusterConfig;
-use kvraft_consensus::roster::MemberRole;
-use kvraft_consensus::speed::Handover;
 use kvraft_control::{MembershipIntent, NodeStatus, Role, State};
+use kvraft_core_api::roster::MemberRole;
+use kvraft_core_api::speed::Handover;
 use kvraft_health::{Condition, ElectionTimeout};
-use kvraft_process::lifecycle::{Lifecycle, LifecycleAction, StartReason};
-use kvraft_process::{Notifier, Process};
+use kvraft_host::process::lifecycle::{Lifecycle, LifecycleAction, StartReason};
+use kvraft_host::process::{Notifier, Process};
 use kvraft_text::unix_millis;
 use kvraft_types::{Instant, NodeId};
 

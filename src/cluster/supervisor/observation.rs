@@ -8,7 +8,7 @@ use crate::state::{NodeRecord, StateFile};
 use kvraft_config::Address;
 use kvraft_control::health::{judge_remote, judge_with_faults};
 use kvraft_control::{ClusterStatus, NodeState, Retired, State};
-use kvraft_observe::VERSION;
+use kvraft_host::observe::VERSION;
 use kvraft_types::NodeId;
 
 impl Leadership {

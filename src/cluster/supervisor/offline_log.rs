@@ -13,12 +13,13 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 
-use super::hard_state_format::HardStateFormat;
 use kvraft_config::Durability;
-use kvraft_consensus::{Configuration, Entry, Payload, SnapshotMetadata, TermAndVote};
-use kvraft_hosts::offline::{OfflineLog, RewriteError};
-use kvraft_hosts::revision_jump::RevisionJump;
+use kvraft_core_api::{
+    Configuration, CoreHardState, Entry, Payload, SnapshotMetadata, TermAndVote, ToBytes,
+};
 use kvraft_kv::StateMachine;
+use kvraft_replica::hosts::offline::{OfflineLog, RewriteError};
+use kvraft_replica::hosts::revision_jump::RevisionJump;
 use kvraft_storage::{
     FileDisk, Identity, LogError, LogOptions, ReadOnlyDisk, Recovered, SegmentLog, inspect,
 };
@@ -83,11 +84,8 @@ impl LogSummary {
         (self.last_term, self.last_index)
     }
 
-    pub(crate) fn from(
-        recovered: Recovered,
-        format: HardStateFormat,
-    ) -> Result<LogSummary, String> {
-        let hard_state = format.decode(&recovered.hard_state)?;
+    pub(crate) fn from(recovered: Recovered) -> Result<LogSummary, String> {
+        let hard_state = decode_hard_state(&recovered.hard_state)?;
         let newest = recovered.configurations.last().map(|(_, configuration)| configuration);
         let last_term = recovered.term_runs.last().map(|(_, term)| *term);
         Ok(LogSummary {
@@ -104,16 +102,14 @@ impl LogSummary {
 
 /// Inspects the log in `directory` without changing it. Its node may run, but files that change
 /// meanwhile can cause an error.
-pub fn inspect(
-    directory: &Path,
-    identity: Identity,
-    format: HardStateFormat,
-) -> Result<LogSummary, OfflineError> {
+pub fn inspect(directory: &Path, identity: Identity) -> Result<LogSummary, OfflineError> {
     let recovered = within(directory, || Ok(open_read_only(directory, identity)?.recovered))?;
-    if format.is_after_loss(&recovered.hard_state) {
+    if TermAndVote::from_bytes(&recovered.hard_state)
+        .is_some_and(|state| state.after_loss() == state)
+    {
         return Err(OfflineError::Recovering { directory: directory.to_owned() });
     }
-    within(directory, || LogSummary::from(recovered, format).map_err(RewriteError::Failed))
+    within(directory, || LogSummary::from(recovered).map_err(RewriteError::Failed))
 }
 
 /// True if a part of the log in `directory` is lost for good, unless peers supply it.
@@ -165,20 +161,18 @@ pub(crate) fn within<T>(
 pub fn append_configuration(
     directory: &Path,
     identity: Identity,
-    format: HardStateFormat,
     configuration: Configuration,
     term: Term,
 ) -> Result<LogIndex, OfflineError> {
     within(directory, || {
         let log = open(directory, identity)?;
-        let summary =
-            LogSummary::from(log.recovered.clone(), format).map_err(RewriteError::Failed)?;
+        let summary = LogSummary::from(log.recovered.clone()).map_err(RewriteError::Failed)?;
         if term <= summary.hard_state.term || term <= summary.last_term {
             let why = format!("term {term} is not above the log's latest term");
             return Err(RewriteError::Failed(why));
         }
         let (index, payload) = (summary.last_index.next(), Payload::Configuration(configuration));
-        let hard_state = format.encode(term).map_err(RewriteError::Failed)?;
+        let hard_state = TermAndVote { term, voted_for: None };
         log.append(Entry { term, index, payload }, hard_state).map(|()| index)
     })
 }
@@ -202,18 +196,17 @@ pub(crate) fn replay(directory: &Path, identity: Identity) -> Result<StateMachin
 pub(crate) fn recover_in_place(
     directory: &Path,
     identity: Identity,
-    format: HardStateFormat,
     mark: SnapshotMetadata,
     jump: RevisionJump,
 ) -> Result<LogIndex, OfflineError> {
     if jump == RevisionJump::None {
-        return append_configuration(directory, identity, format, mark.configuration, mark.term);
+        return append_configuration(directory, identity, mark.configuration, mark.term);
     }
     // No entry can change the revision like that, so a snapshot replaces the log.
     within(directory, || {
         let mut log = open(directory, identity)?;
         let mut parts = log.recovered_state(&mark, jump)?.snapshot();
-        let hard_state = format.encode(mark.term).map_err(RewriteError::Failed)?;
+        let hard_state = TermAndVote { term: mark.term, voted_for: None };
         log.install(&mark, hard_state, &mut || Ok(parts.next())).map(|()| mark.index)
     })
 }
@@ -223,13 +216,12 @@ pub(crate) fn recover_in_place(
 pub fn seed(
     directory: &Path,
     identity: Identity,
-    format: HardStateFormat,
     segment_bytes: u64,
     mark: &SnapshotMetadata,
     parts: &mut dyn FnMut() -> Result<Option<Bytes>, String>,
 ) -> Result<StateMachine, OfflineError> {
     within(directory, || {
-        let hard_state = format.encode(mark.term).map_err(RewriteError::Failed)?;
+        let hard_state = TermAndVote { term: mark.term, voted_for: None };
         let mut disk = open_disk(directory)?;
         SegmentLog::create_empty(&mut disk, identity)?;
         let options = LogOptions { segment_bytes, ..LogOptions::default() };
@@ -243,13 +235,20 @@ pub fn seed(
     })
 }
 
+/// Returns the term and the vote in `bytes`, which are empty if the node never wrote any.
+fn decode_hard_state(bytes: &[u8]) -> Result<TermAndVote, String> {
+    if bytes.is_empty() {
+        return Ok(TermAndVote::default());
+    }
+    let state = TermAndVote::from_bytes(bytes).ok_or("cannot decode its Raft hard state")?;
+    Ok(state.term_and_vote())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kvraft_consensus::raft::Raft;
     use kvraft_types::{ClusterId, NodeId};
 
-    const FORMAT: HardStateFormat = HardStateFormat::of::<Raft>();
     const IDENTITY: Identity = Identity { cluster: ClusterId(7), node: NodeId(2) };
 
     fn configuration(voters: &[u64]) -> Configuration {
@@ -268,13 +267,13 @@ mod tests {
         let temporary = tempfile::tempdir().unwrap();
         let log = temporary.path().join("log");
         created(&log);
-        let before = inspect(&log, IDENTITY, FORMAT).unwrap();
+        let before = inspect(&log, IDENTITY).unwrap();
         assert_eq!((before.last_index, before.last_term), (LogIndex(1), Term(1)));
         assert_eq!(before.configuration, configuration(&[1, 2, 3]));
         let alone = configuration(&[2]);
-        let low = append_configuration(&log, IDENTITY, FORMAT, alone.clone(), Term(1)).unwrap_err();
+        let low = append_configuration(&log, IDENTITY, alone.clone(), Term(1)).unwrap_err();
         assert!(low.to_string().contains("not above"), "{low}");
-        let index = append_configuration(&log, IDENTITY, FORMAT, alone.clone(), Term(9)).unwrap();
+        let index = append_configuration(&log, IDENTITY, alone.clone(), Term(9)).unwrap();
         assert_eq!(index, LogIndex(2));
         let contents = || -> Vec<_> {
             let files = std::fs::read_dir(&log).unwrap().map(|entry| entry.unwrap().path());
@@ -284,16 +283,14 @@ mod tests {
             files
         };
         let untouched = contents();
-        let after = inspect(&log, IDENTITY, FORMAT).unwrap();
+        let after = inspect(&log, IDENTITY).unwrap();
         assert_eq!(contents(), untouched);
         assert_eq!((after.hard_state.term, after.last_term), (Term(9), Term(9)));
         assert_eq!(after.configuration, alone);
         assert_eq!(after.term_at(LogIndex(1)), Some(Term(1)));
         assert_eq!(after.term_at(LogIndex(3)), None);
         let foreign = Identity { cluster: ClusterId(8), ..IDENTITY };
-        assert!(
-            inspect(&log, foreign, FORMAT).unwrap_err().to_string().contains("belongs to node 2")
-        );
+        assert!(inspect(&log, foreign).unwrap_err().to_string().contains("belongs to node 2"));
     }
 
     #[test]
@@ -305,14 +302,12 @@ mod tests {
         let configuration = configuration(&[1, 2]);
         let mark = SnapshotMetadata { index: LogIndex(41), term: Term(5), configuration };
         let mut parts = machine.snapshot();
-        let seeded =
-            seed(&log, IDENTITY, FORMAT, 4 << 20, &mark, &mut || Ok(parts.next())).unwrap();
+        let seeded = seed(&log, IDENTITY, 4 << 20, &mark, &mut || Ok(parts.next())).unwrap();
         assert_eq!(seeded.state_hash(), machine.state_hash());
-        let summary = inspect(&log, IDENTITY, FORMAT).unwrap();
+        let summary = inspect(&log, IDENTITY).unwrap();
         assert_eq!((summary.last_index, summary.last_term), (mark.index, mark.term));
         assert_eq!((summary.snapshot, summary.configuration), (mark.index, mark.configuration));
-        let again =
-            seed(&log, IDENTITY, FORMAT, 4 << 20, &held_mark(), &mut || Ok(None)).unwrap_err();
+        let again = seed(&log, IDENTITY, 4 << 20, &held_mark(), &mut || Ok(None)).unwrap_err();
         assert!(again.to_string().contains("already a log"), "{again}");
     }
 

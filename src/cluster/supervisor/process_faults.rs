@@ -27,8 +27,8 @@ use super::refusal::Refusal;
 use kvraft_chaos::catalog::{Corruption, LogFile, Stop};
 use kvraft_chaos::{Effects, Fault, FaultId};
 use kvraft_control::{Action, EventKind, State};
-use kvraft_process::guard::{self};
-use kvraft_process::{Exit, Identity, Process, Signal};
+use kvraft_host::process::guard::{self};
+use kvraft_host::process::{Exit, Identity, Process, Signal};
 use kvraft_types::NodeId;
 
 /// Delay before a guard that has failed is replaced.

@@ -21,7 +21,7 @@ use std::path::PathBuf;
 use crate::cluster::Cluster;
 use crate::state::{Position, StateFile};
 use kvraft_config::{ClusterDirectory, etcd};
-use kvraft_etcd_snapshot::wal::durable_position;
+use kvraft_grpc::etcd_snapshot::wal::durable_position;
 use kvraft_storage::required_end::{EndMarker, LogEnd};
 use kvraft_storage::{Identity, ReadOnlyDisk};
 use kvraft_types::NodeId;

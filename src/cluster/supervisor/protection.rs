@@ -3,7 +3,7 @@
 use super::leadership::Leadership;
 use super::refusal::{Danger, Refusal};
 use kvraft_chaos::Fault;
-use kvraft_consensus::roster::{Absence, Change, Roster};
+use kvraft_core_api::roster::{Absence, Change, Roster};
 
 /// Returns a warning if `changes` cost the quorum. A protected cluster refuses them without `yes`.
 pub fn check(

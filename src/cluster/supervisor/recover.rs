@@ -53,7 +53,6 @@ use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
-use super::core_choice::hard_state_format;
 use super::directory_lock::{SupervisorError, lock};
 use super::engine::node_processes;
 use super::events::{EventLog, new_event};
@@ -63,11 +62,11 @@ use super::{launch, progress};
 use kvraft_config::{
     ClusterConfig, ClusterDirectory, ConfigError, LayoutError, LockedFile, ignore_not_found, in_use,
 };
-use kvraft_consensus::roster::Roster;
-use kvraft_consensus::{Configuration, FaultModel, SnapshotMetadata};
 use kvraft_control::EventKind;
-use kvraft_hosts::revision_jump::RevisionJump;
-use kvraft_process::ProcessList;
+use kvraft_core_api::roster::Roster;
+use kvraft_core_api::{Configuration, FaultModel, SnapshotMetadata};
+use kvraft_host::process::ProcessList;
+use kvraft_replica::hosts::revision_jump::RevisionJump;
 use kvraft_storage::Identity;
 use kvraft_text::unix_millis;
 use kvraft_types::{LogIndex, NodeId, Term};
@@ -182,7 +181,7 @@ pub fn plan(
     let config = ClusterConfig::read(&directory.cluster_toml())?;
     if !config.consensus.capabilities().membership_changes {
         let why = "recovery from some nodes: export the keys, and import them into a new cluster";
-        return refused(kvraft_protocol::unsupported(why));
+        return refused(kvraft_kv::protocol::unsupported(why));
     }
     let (lock, state) = lock_stopped(directory, &config, from)?;
     let mut logs = comparison::examine_all(directory, &config, &state);
@@ -359,7 +358,7 @@ impl Recovery {
         self.salvaged.write(identity)?;
         let RecoveryPlan { index, term, .. } = self.plan;
         let mark = SnapshotMetadata { index, term, configuration: self.configuration };
-        offline_log::recover_in_place(&log, identity, hard_state_format(), mark, self.jump)?;
+        offline_log::recover_in_place(&log, identity, mark, self.jump)?;
         finish(&self.directory, &mut self.state, &self.plan)?;
         Ok(RecoveryResult { backup, index })
     }

@@ -10,11 +10,11 @@ use crate::consent::LacksConsent;
 use crate::engine::Unsupported;
 use crate::file_damage::DamageError;
 use kvraft_chaos::{FaultId, InvalidFault, NodeFault};
-use kvraft_consensus::roster::Member;
-use kvraft_consensus::{FaultModel, Lie};
 use kvraft_control::{ControlRefusal, RefusalKind, State};
-use kvraft_process::lifecycle::ActionError;
-use kvraft_protocol::{explain_missing_quorum, unsupported};
+use kvraft_core_api::roster::Member;
+use kvraft_core_api::{FaultModel, Lie};
+use kvraft_host::process::lifecycle::ActionError;
+use kvraft_kv::protocol::{explain_missing_quorum, unsupported};
 use kvraft_types::NodeId;
 
 const NO_PROCESSES: &str = "kvctl does not manage the processes of a cluster that it reaches \

@@ -9,15 +9,15 @@ use tokio::time::{sleep, timeout};
 
 use kvraft_config::{Address, ClusterDirectory, ignore_not_found};
 use kvraft_control::relay::{RelayConfig, RelayReport, receive, relay_socket, send};
-use kvraft_process::program::own_program;
-use kvraft_process::spawn::{detached, program};
-use kvraft_process::{Identity, Process};
+use kvraft_host::process::program::own_program;
+use kvraft_host::process::spawn::{detached, program};
+use kvraft_host::process::{Identity, Process};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 pub fn running(directory: &ClusterDirectory) -> io::Result<Vec<Identity>> {
-    kvraft_process::running("kvsupd", &relay_socket(directory))
+    kvraft_host::process::running("kvsupd", &relay_socket(directory))
 }
 
 /// Configures the relay, and starts it first if it does not run.
@@ -63,6 +63,6 @@ pub async fn stop_if_outdated(directory: &ClusterDirectory) -> io::Result<()> {
 }
 
 pub async fn stop(directory: &ClusterDirectory) -> io::Result<()> {
-    kvraft_process::stop(&running(directory)?, Duration::ZERO).await?;
+    kvraft_host::process::stop(&running(directory)?, Duration::ZERO).await?;
     ignore_not_found(fs::remove_file(relay_socket(directory)))
 }

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use kvraft_consensus::roster::{Absence, Change};
+use crate::failure::Failure;
 use kvraft_control::{Action, ClusterStatus, ControlError, NodeState, State, SupervisorClient};
-use kvraft_failure::Failure;
+use kvraft_core_api::roster::{Absence, Change};
 use kvraft_text::units::short_duration;
 use kvraft_types::NodeId;
 

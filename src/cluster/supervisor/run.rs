@@ -46,21 +46,21 @@ use super::status_poll::Poller;
 use super::throughput::sample_throughput;
 use super::{byzantine, certificate_set, engine};
 use super::{health_events, launch};
+use crate::console::{Console, Token};
 use crate::rescue;
 use kvraft_config::settings::migration::migrate;
 use kvraft_config::{
     ClusterConfig, ClusterDirectory, ConfigError, TlsMode, applied, create_file, in_use,
     steady_clock,
 };
-use kvraft_console::{Console, Token};
 use kvraft_control::EventKind;
-use kvraft_observe::origin_policy::OriginPolicy;
-use kvraft_observe::{HttpAccess, HttpError, HttpServer, MetricsToken, Registry, TlsMetrics};
-use kvraft_process::port_holder::is_taken;
-use kvraft_process::port_reservation::PortClaims;
-use kvraft_process::program::Program;
-use kvraft_process::spawn::program;
-use kvraft_process::{self as process, Identity, Process};
+use kvraft_host::observe::origin_policy::OriginPolicy;
+use kvraft_host::observe::{HttpAccess, HttpError, HttpServer, MetricsToken, Registry, TlsMetrics};
+use kvraft_host::process::port_holder::is_taken;
+use kvraft_host::process::port_reservation::PortClaims;
+use kvraft_host::process::program::Program;
+use kvraft_host::process::spawn::program;
+use kvraft_host::process::{self as process, Identity, Process};
 use kvraft_rpc::{KeptSocket, Limits, Server, ServerOptions, listen};
 use kvraft_schema::control_capnp::supervisor;
 
@@ -144,7 +144,7 @@ pub async fn run(options: Options) -> Result<SupervisorExit, SupervisorError> {
     }
     let (http, access) = HttpServer::start_changeable(
         http,
-        kvraft_console::http_limits(),
+        crate::console::http_limits(),
         registry,
         Rc::new(SupervisorProbe(supervisor.clone(), tls_metrics)),
         Some(console.clone()),

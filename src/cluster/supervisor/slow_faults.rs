@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::leadership::Leadership;
 use super::refusal::Danger;
 use kvraft_chaos::Fault;
-use kvraft_consensus::roster::{Absence, Member, Roster};
+use kvraft_core_api::roster::{Absence, Member, Roster};
 use kvraft_types::NodeId;
 
 /// Returns a warning if `fault` takes an election beyond the limit of the timeouts.

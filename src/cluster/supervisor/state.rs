@@ -3,7 +3,7 @@
 //! The file is replaced atomically after every relevant change. Assigned ports stay the same,
 //! unless another process takes one while it is not in use. Processes may have ended since: a
 //! recorded one is accepted only if boot, pid and start time still match (see
-//! [`process`](kvraft_process)).
+//! [`process`](kvraft_host::process)).
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -13,13 +13,13 @@ use std::{fs, io};
 use serde::{Deserialize, Serialize};
 
 use super::fault_ledger::{ChaosState, ClientState};
-use kvraft_ca as certificates;
+use crate::monitoring::{MonitoringAddresses, MonitoringSettings};
 use kvraft_config::{
     Address, ClusterConfig, ClusterDirectory, Member, Members, NodeConfig, NodeDirectory, NodeTls,
     TlsMode, Transport, replace_file, rescue_directory, rescued_files,
 };
-use kvraft_monitoring::{MonitoringAddresses, MonitoringSettings};
-use kvraft_process::Identity;
+use kvraft_host::ca as certificates;
+use kvraft_host::process::Identity;
 use kvraft_types::{ClusterId, NodeId};
 
 mod port_allocator;
@@ -182,7 +182,7 @@ impl StateFile {
         }
         Ok(StateFile {
             version: VERSION,
-            build: kvraft_observe::VERSION.to_owned(),
+            build: kvraft_host::observe::VERSION.to_owned(),
             cluster: config.id,
             transport: config.transport,
             mode: Mode::Up,
@@ -209,7 +209,7 @@ impl StateFile {
         let mut state: StateFile =
             serde_json::from_slice(&bytes).map_err(|error| damaged(error.to_string()))?;
         // The next write comes from this version.
-        state.build = kvraft_observe::VERSION.to_owned();
+        state.build = kvraft_host::observe::VERSION.to_owned();
         match state.version {
             VERSION => Ok(Some(state)),
             other => {

@@ -3,17 +3,17 @@
 use std::rc::Rc;
 
 use super::daemon::Supervisor;
+use crate::console::{ClientPort, Reply, Traffic};
+use crate::diagnosis::remedy::Store;
 use kvraft_chaos::client::ClientFault;
 use kvraft_chaos::{Fault, FaultId, Injection};
 use kvraft_config::{Address, ClusterConfig, PeerEndpoint};
-use kvraft_console::{ClientPort, Reply, Traffic};
 use kvraft_control::{
     Action, ClusterStatus, ControlRefusal, EndedFault, Event, HealResult, InjectionResult,
     Throughput,
 };
-use kvraft_diagnosis::remedy::Store;
+use kvraft_host::observe::{ProbeSource, TlsMetrics};
 use kvraft_net::tls::cluster_credentials;
-use kvraft_observe::{ProbeSource, TlsMetrics};
 use kvraft_types::NodeId;
 
 impl Supervisor {
@@ -53,7 +53,7 @@ impl ProbeSource for SupervisorProbe {
     }
 }
 
-impl kvraft_console::Backend for Supervisor {
+impl crate::console::Backend for Supervisor {
     fn config(&self) -> Rc<ClusterConfig> {
         self.cluster.config()
     }

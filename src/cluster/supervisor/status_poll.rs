@@ -29,7 +29,7 @@ use crate::leadership::Leadership;
 use crate::nodes::{Nodes, SupervisedNode};
 use crate::poll_interval;
 use kvraft_control::{EventKind, NodeClient, NodeStatus, State};
-use kvraft_process::Identity;
+use kvraft_host::process::Identity;
 use kvraft_text::unix_millis;
 use kvraft_types::NodeId;
 

@@ -14,7 +14,7 @@ use crate::nodes::{Nodes, Start};
 use crate::state::StateFile;
 use kvraft_config::{ClusterConfig, ClusterDirectory};
 use kvraft_control::{Action, NodeStatus, Role, State};
-use kvraft_observe::Registry;
+use kvraft_host::observe::Registry;
 use kvraft_types::{LogIndex, NodeId, Term};
 
 pub fn leader(voters: &[u64], learners: &[u64], outgoing: &[u64]) -> NodeStatus {

@@ -10,9 +10,9 @@ use std::time::Duration;
 use super::certificate_copy::CertificateCopy;
 use super::certificate_set;
 use super::cluster::Cluster;
-use kvraft_ca::SUPERVISOR;
 use kvraft_config::{ClusterConfig, TlsMode, TlsSettings};
 use kvraft_control::EventKind;
+use kvraft_host::ca::SUPERVISOR;
 use kvraft_net::tls::{Acceptor, ClientAuth, Credentials, ServerTls, TlsError, TlsFiles};
 
 /// Interval between checks for certificates that are due for renewal.

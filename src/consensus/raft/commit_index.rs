@@ -43,7 +43,7 @@ use std::time::Duration;
 
 use super::progress::State;
 use super::state::{Leader, Raft, RoleState};
-use kvraft_known_bugs::Bug;
+use kvraft_types::known_bugs::Bug;
 use kvraft_types::{Instant, LogIndex, Term};
 
 /// Commits less than this apart are announced in one message.

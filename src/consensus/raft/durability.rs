@@ -1,4 +1,4 @@
-//! Tracking of disk writes, and the form in which the hard state is written.
+//! Tracking of disk writes.
 //!
 //! The core continues while the disk writes. So the log has two lengths: the entries that it
 //! *contains*, and those that are *durable*. Only durable entries count in messages to other
@@ -11,10 +11,9 @@ use std::collections::VecDeque;
 use serde::{Deserialize, Serialize};
 
 use super::state::{HardState, Raft};
-use crate::ToBytes;
 use crate::{Effect, Entry, Persist};
-use kvraft_known_bugs::Bug;
-use kvraft_types::{LogIndex, NodeId, Term, WriteId};
+use kvraft_types::known_bugs::Bug;
+use kvraft_types::{LogIndex, WriteId};
 
 /// Durable state and pending writes. See the [module](self).
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -80,20 +79,6 @@ impl Durability {
         for (_, last) in &mut self.pending {
             *last = (*last).min(index.previous());
         }
-    }
-}
-
-impl ToBytes for HardState {
-    fn to_bytes(&self) -> Vec<u8> {
-        let vote = self.voted_for.map_or(0, |id| id.0);
-        [self.term.0.to_le_bytes(), vote.to_le_bytes()].concat()
-    }
-
-    fn from_bytes(bytes: &[u8]) -> Option<HardState> {
-        let (term, vote) = bytes.split_first_chunk::<8>()?;
-        let vote = u64::from_le_bytes(vote.try_into().ok()?);
-        let voted_for = (vote != 0).then_some(NodeId(vote));
-        Some(HardState { term: Term(u64::from_le_bytes(*term)), voted_for })
     }
 }
 

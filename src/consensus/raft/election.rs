@@ -106,7 +106,7 @@ use super::recovery::UNKNOWN_VOTE;
 use super::state::{HardState, Raft, RoleState};
 use crate::roster::{Absence, Roster};
 use crate::{Configuration, FaultModel, Role};
-use kvraft_known_bugs::{Bug, RepairBug};
+use kvraft_types::known_bugs::{Bug, RepairBug};
 use kvraft_types::{Instant, LogIndex, NodeId, Term, WriteId};
 
 /// Role changes.

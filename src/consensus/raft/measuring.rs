@@ -9,7 +9,7 @@ use super::message::Message;
 use super::ping::Ping;
 use super::state::Raft;
 use crate::{Configuration, Consensus};
-use kvraft_known_bugs::PeerBug;
+use kvraft_types::known_bugs::PeerBug;
 use kvraft_types::{Instant, NodeId};
 
 impl Raft {

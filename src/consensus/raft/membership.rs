@@ -89,7 +89,7 @@ use super::message::Message;
 use super::progress::Progress;
 use super::state::Raft;
 use crate::{Configuration, Consensus, Entry, MembershipChange, Payload, Refusal};
-use kvraft_known_bugs::Bug;
+use kvraft_types::known_bugs::Bug;
 use kvraft_types::{Instant, NodeId, RequestId};
 
 impl Raft {

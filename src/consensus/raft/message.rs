@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::adaptive::handover::Report;
 use super::ping::Ping;
 use super::recovery::RecoveryAnswer;
-use crate::{Entry, EntrySpan, MessageSummary};
+use crate::{CoreMessage, Entry, EntrySpan, MessageSummary};
 use kvraft_types::{LogIndex, Term};
 
 /// Message from one server to another.
@@ -215,8 +215,8 @@ pub enum AppendResult {
     },
 }
 
-impl Message {
-    pub(super) fn summary(&self) -> MessageSummary {
+impl CoreMessage for Message {
+    fn summary(&self) -> MessageSummary {
         match self {
             Message::AppendEntries { entries, .. } if !entries.is_empty() => MessageSummary::Bulk,
             Message::InstallSnapshot { data, done, .. } => {
@@ -226,19 +226,19 @@ impl Message {
         }
     }
 
-    pub(super) fn entry_bytes(&self) -> usize {
+    fn log_bytes(&self) -> usize {
         match self {
             Message::AppendEntries { entries, .. } => entries.iter().map(Entry::size).sum(),
             _ => 0,
         }
     }
 
-    pub(super) fn entry_span(&self) -> Option<EntrySpan> {
+    fn entry_span(&self) -> Option<EntrySpan> {
         let Message::AppendEntries { term, entries, .. } = self else { return None };
         Some((*term, entries.first()?.index..entries.last()?.index.next()))
     }
 
-    pub(super) fn skip_entries(&mut self, first: LogIndex) {
+    fn skip_entries(&mut self, first: LogIndex) {
         if let Message::AppendEntries { prev_log_index, prev_log_term, entries, .. } = self {
             let count = entries.partition_point(|entry| entry.index < first);
             if let Some(last) = entries.drain(..count).next_back() {
@@ -247,6 +247,16 @@ impl Message {
         }
     }
 
+    fn is_planned_change(&self) -> bool {
+        matches!(self, Message::TimeoutNow { .. } | Message::RequestVote { transfer: true, .. })
+    }
+
+    fn is_from_leader(&self) -> bool {
+        matches!(self, Message::AppendEntries { .. })
+    }
+}
+
+impl Message {
     /// Returns the sender's term. Measurements have none, and a recovery has its own rules for
     /// terms, so their messages return `None`.
     pub fn term(&self) -> Option<Term> {

@@ -111,6 +111,7 @@ pub mod safety;
 pub mod snapshot;
 pub mod state;
 mod status;
+mod text;
 pub mod transfer;
 pub mod validation;
 

@@ -46,6 +46,8 @@ pub(super) fn reached<T: Ord + Default>(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::FaultModel;
+    use crate::roster::{Absence, Roster};
 
     fn configuration(voters: &[u64], outgoing: &[u64]) -> Configuration {
         Configuration {
@@ -86,5 +88,24 @@ mod tests {
         assert_eq!(reached(&four, |id| id.0 * 10), 20);
         let joint = configuration(&[1, 2, 3], &[3, 4, 5]);
         assert_eq!(reached(&joint, |id| id.0 * 10), 20);
+    }
+
+    #[test]
+    fn a_roster_has_a_quorum_exactly_when_raft_could_commit() {
+        let ids = |bits: u64| -> BTreeSet<NodeId> {
+            (1..=5).filter(|id| bits & (1 << (id - 1)) != 0).map(NodeId).collect()
+        };
+        for bits in 0..1 << 15 {
+            let configuration = Configuration {
+                voters: ids(bits),
+                outgoing: ids(bits >> 5),
+                ..Configuration::default()
+            };
+            let present = ids(bits >> 10);
+            let absence = |node| (!present.contains(&node)).then_some(Absence::Down);
+            let roster = Roster::new(FaultModel::Crash, &configuration, absence);
+            let expected = quorum(&configuration, |node| present.contains(&node));
+            assert_eq!(roster.has_quorum(), expected, "{roster:?}");
+        }
     }
 }

@@ -89,7 +89,7 @@ use super::message::{Message, ReadContext};
 use super::quorum::{quorum, reached};
 use super::state::{Leader, Raft, RoleState};
 use crate::{Consensus, Effect, Refusal};
-use kvraft_known_bugs::Bug;
+use kvraft_types::known_bugs::Bug;
 use kvraft_types::{Instant, LogIndex, NodeId, Random, RequestId, Term};
 
 /// Maximum number of rounds whose start is stored for the lease.

@@ -4,7 +4,7 @@ use super::message::Message;
 use super::state::Raft;
 use super::validation::check_message;
 use crate::Effect;
-use kvraft_known_bugs::Bug;
+use kvraft_types::known_bugs::Bug;
 use kvraft_types::{Instant, NodeId};
 
 impl Raft {

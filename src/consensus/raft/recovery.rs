@@ -47,11 +47,11 @@ use serde::{Deserialize, Serialize};
 use super::message::Message;
 use super::quorum::quorum;
 use super::state::{HardState, Raft};
-use kvraft_known_bugs::{Bug, HostBug, RepairBug};
+use kvraft_types::known_bugs::{Bug, HostBug, RepairBug};
 use kvraft_types::{Instant, LogIndex, NodeId, Term};
 
 /// Vote of a server that may have voted for any candidate, in its term or in a later one.
-pub(super) const UNKNOWN_VOTE: NodeId = NodeId(u64::MAX);
+pub(super) const UNKNOWN_VOTE: NodeId = HardState::UNKNOWN_VOTE;
 
 /// Round in the responses of a recovering server. It tells the leader not to count them. No leader
 /// reaches this number, and it is still small enough for a transport that refuses huge ones.

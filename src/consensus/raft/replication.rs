@@ -89,7 +89,7 @@ use super::read_index::PendingReads;
 use super::recovery::UNCOUNTED;
 use super::state::{Leader, Raft, RoleState};
 use crate::{Consensus, Effect, Entry, Payload, Proposal, Refusal};
-use kvraft_known_bugs::Bug;
+use kvraft_types::known_bugs::Bug;
 use kvraft_types::{Instant, LogIndex, NodeId, RequestId, Term, WriteId};
 
 /// Messages to a follower that is far behind are smaller by this factor, and as many more may be in

@@ -70,7 +70,7 @@
 use super::quorum;
 use super::state::Raft;
 use crate::{Checkpoint, Role};
-use kvraft_known_bugs::Bug;
+use kvraft_types::known_bugs::Bug;
 use kvraft_types::{Instant, LogIndex, NodeId};
 
 /// Commits.

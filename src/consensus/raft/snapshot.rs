@@ -95,7 +95,7 @@ use super::message::{Message, SnapshotResult};
 use super::progress::{Progress, State};
 use super::state::{Raft, RoleState};
 use crate::{Config, Effect, SnapshotChunk, SnapshotMetadata, SnapshotTransfer};
-use kvraft_known_bugs::{Bug, RepairBug};
+use kvraft_types::known_bugs::{Bug, RepairBug};
 use kvraft_types::{Instant, LogIndex, NodeId, Term, WriteId};
 
 /// Snapshot that the leader is sending to a follower.

@@ -71,20 +71,14 @@ use super::snapshot::SnapshotReceive;
 use super::transfer::Transfer;
 use crate::speed::{PeerTiming, Speed};
 use crate::{
-    Checkpoint, Config, Consensus, Effect, EntrySpan, GroupCommit, Input, MessageSummary, Persist,
+    Checkpoint, Config, Consensus, CoreHardState, Effect, GroupCommit, Input, Persist,
     PersistedState, Refusal, Status, TermAndVote, Timeouts,
 };
-use kvraft_known_bugs::Bug;
+use kvraft_types::known_bugs::Bug;
 use kvraft_types::{Instant, LogIndex, NodeId, Random, RequestId, Term, WriteId};
 
 /// Current term and vote: the persistent state besides the log (figure 2).
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct HardState {
-    /// Latest term that this server has seen.
-    pub term: Term,
-    /// Candidate that received this server's vote in that term.
-    pub voted_for: Option<NodeId>,
-}
+pub type HardState = TermAndVote;
 
 /// One server of a Raft group.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -166,6 +160,7 @@ impl Consensus for Raft {
     type Proof = ();
 
     const NAME: &'static str = "Raft";
+    const FINGERPRINT: &'static str = env!("KVRAFT_CORE");
 
     fn recover(now: Instant, config: Config, saved: PersistedState<Raft>) -> Raft {
         let start = saved.snapshot.index;
@@ -252,41 +247,8 @@ impl Consensus for Raft {
         self.take_effects()
     }
 
-    fn log_bytes(message: &Message) -> usize {
-        message.entry_bytes()
-    }
-
-    fn summarize(message: &Message) -> MessageSummary {
-        message.summary()
-    }
-
-    fn entry_span(message: &Message) -> Option<EntrySpan> {
-        message.entry_span()
-    }
-
-    fn skip_entries(message: &mut Message, first: LogIndex) {
-        message.skip_entries(first);
-    }
-
-    fn term_and_vote(hard_state: &HardState) -> TermAndVote {
-        let voted_for = hard_state.voted_for.filter(|id| *id != UNKNOWN_VOTE);
-        TermAndVote { term: hard_state.term, voted_for }
-    }
-
-    fn after_loss(hard_state: &HardState) -> Option<HardState> {
-        Some(HardState { term: hard_state.term, voted_for: Some(UNKNOWN_VOTE) })
-    }
-
     fn recovering(&self) -> Option<BTreeSet<NodeId>> {
         self.recovery.as_ref().map(|recovery| self.silent_voters(recovery))
-    }
-
-    fn is_from_leader(message: &Message) -> bool {
-        matches!(message, Message::AppendEntries { .. })
-    }
-
-    fn hard_state_in(term: Term) -> Option<HardState> {
-        Some(HardState { term, voted_for: None })
     }
 
     fn next_deadline(&self) -> Option<Instant> {
@@ -310,10 +272,6 @@ impl Consensus for Raft {
             RoleState::PreCandidate { .. } | RoleState::Candidate { .. } => None,
             RoleState::Follower { leader, .. } => *leader,
         }
-    }
-
-    fn is_planned_change(message: &Message) -> bool {
-        matches!(message, Message::TimeoutNow { .. } | Message::RequestVote { transfer: true, .. })
     }
 
     fn adapt_timeouts(&mut self, now: Instant) {
@@ -351,7 +309,7 @@ impl Consensus for Raft {
         Checkpoint {
             role: self.role(),
             term: self.term(),
-            voted_for: Raft::term_and_vote(&self.hard_state).voted_for,
+            voted_for: self.hard_state.term_and_vote().voted_for,
             commit_index: self.commit_index,
             applied_index: self.applying.applied,
             last_index: self.log.last_index(),

@@ -62,6 +62,7 @@ impl Raft {
             uncommitted_bytes: leader.map_or(0, |leader| leader.proposed_bytes),
             elections_started: self.elections_started,
             elections_won: self.elections_won,
+            missed_turns: BTreeMap::new(),
         }
     }
 

@@ -53,7 +53,7 @@ use serde::{Deserialize, Serialize};
 use super::message::Message;
 use super::state::{Raft, RoleState};
 use crate::{Consensus, Proposal, Refusal};
-use kvraft_known_bugs::Bug;
+use kvraft_types::known_bugs::Bug;
 use kvraft_types::{Instant, NodeId, RequestId, Term};
 
 /// Transfer in progress.

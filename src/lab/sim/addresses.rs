@@ -7,10 +7,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::properties::{PropertyResult, Rule};
-use kvraft_consensus::Configuration;
-use kvraft_known_bugs::{EnabledBug, PeerBug};
+use kvraft_core_api::Configuration;
 use kvraft_kv::version::CLUSTER_INFO_VERSION;
 use kvraft_replica::transport::{AddressBook, REMOVAL_GRACE};
+use kvraft_types::known_bugs::{EnabledBug, PeerBug};
 use kvraft_types::{Instant, NodeId};
 
 static EXCLUSION: Rule = Rule {

@@ -11,14 +11,14 @@ use super::properties::soundness::unsound;
 use super::properties::{PropertyResult, Rule};
 use super::schedule::{CrashLoss, OperatorRequest, Target};
 use super::simulation::{ScheduledEvent, Simulation};
-use kvraft_consensus::{Configuration, MembershipChange, Payload};
-use kvraft_protocol::{AdminRequest, AdminResult};
+use kvraft_core_api::{Configuration, MembershipChange, Payload};
+use kvraft_kv::protocol::{AdminRequest, AdminResult};
 use kvraft_replica::{Event, Observation};
 use kvraft_types::{LogIndex, NodeId, RequestId};
 
 static SAFE_CHANGE: Rule = Rule {
     name: "safe change of members",
-    section: "src/consensus/roster.rs",
+    section: "src/consensus/core-api/roster.rs",
     says: "a leader begins no change of the voters that stops a working cluster",
 };
 

@@ -13,7 +13,7 @@
 use std::time::Duration;
 
 use super::swarm::{Bias, FaultCategory, SimulationOptions};
-use kvraft_known_bugs::{AccessBug, EnabledBug, KnownBug, PeerBug, RepairBug, StoreBug};
+use kvraft_types::known_bugs::{AccessBug, EnabledBug, KnownBug, PeerBug, RepairBug, StoreBug};
 
 /// Sizes of the clusters that can continue without one of their nodes. Most bugs need one.
 pub const WITH_MINORITY: (u64, u64) = (3, 7);

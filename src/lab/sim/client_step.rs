@@ -7,8 +7,8 @@ use crate::properties::PropertyResult;
 use crate::simulation::{ScheduledEvent, Simulation};
 use crate::{SimulatedCore, format};
 use kvraft_kv::auth::Caller;
+use kvraft_kv::protocol::{RefusalReason, Request, Response};
 use kvraft_kv::version::AUTH_VERSION;
-use kvraft_protocol::{RefusalReason, Request, Response};
 use kvraft_types::RequestId;
 
 /// Time that a client waits beyond the timeout it gives the node.

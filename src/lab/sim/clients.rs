@@ -23,12 +23,12 @@ use super::users;
 use kvraft_checker::history::message;
 use kvraft_checker::linearizable;
 use kvraft_checker::register::{Action, History, RegisterResponse};
+use kvraft_kv::protocol::witnesses::ResultTally;
+use kvraft_kv::protocol::{Consistency, Request};
 use kvraft_kv::{
     Command, Expected, Operation, PutRequest, Query, RangeRequest, RequestOp, SessionId,
     SessionStamp, Transaction, after,
 };
-use kvraft_protocol::witnesses::ResultTally;
-use kvraft_protocol::{Consistency, Request};
 use kvraft_requests::messages::native;
 use kvraft_types::{Instant, LogIndex, NodeId, Random, RequestId, Revision};
 

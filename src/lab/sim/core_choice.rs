@@ -4,8 +4,8 @@
 //! optimisation and not with that of its caller.
 
 use super::{Report, Schedule, SimulationOptions, draw, simplex, simulate};
-use kvraft_consensus::Algorithm;
 use kvraft_consensus::raft::Raft;
+use kvraft_core_api::Algorithm;
 use kvraft_simplex::Simplex;
 
 /// Runs `schedule` with Raft. Records an event trace if `tracing` is true.

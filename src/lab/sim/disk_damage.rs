@@ -15,14 +15,14 @@ use super::schedule::{CrashLoss, OperatorRequest, Target};
 use super::simulation::Simulation;
 use super::snapshot_fault::SnapshotFault;
 use kvraft_chaos::catalog::Damage;
-use kvraft_consensus::Configuration;
-use kvraft_known_bugs::Bug;
+use kvraft_core_api::Configuration;
 use kvraft_replica::{Replacement, SnapshotNotice};
 use kvraft_storage::LogError;
 use kvraft_storage::inspect::Inspection;
 use kvraft_storage::memory_disk::replace_file;
 use kvraft_storage::snapshot_format::parse_snapshot_name;
 use kvraft_types::LogIndex;
+use kvraft_types::known_bugs::Bug;
 
 static SNAPSHOT_REPAIR: Rule = Rule {
     name: "snapshot repair",

@@ -5,17 +5,19 @@ use std::time::Duration;
 use super::SimulatedCore;
 use super::properties::with_term_and_vote;
 use kvraft_chaos::link::Class;
-use kvraft_consensus::{Entry, MessageSummary, Payload, Persist, SignedCommand, TermAndVote};
+use kvraft_core_api::printer::Printer;
+use kvraft_core_api::{
+    CoreMessage, Entry, MessageSummary, Payload, Persist, SignedCommand, TermAndVote,
+};
 use kvraft_kv::auth::{Caller, Envelope, Receipt};
+use kvraft_kv::protocol::{LeaseRequest, Request, Response};
 use kvraft_kv::{
     AlarmUpdate, Answer, Command, Expected, Operation, OperationResult, Outcome, Query, RequestOp,
     Transaction, after,
 };
-use kvraft_printer::Printer;
-use kvraft_protocol::{LeaseRequest, Request, Response};
 use kvraft_replica::{Observation, PeerMessage};
 
-pub use kvraft_printer::configuration;
+pub use kvraft_core_api::printer::configuration;
 
 /// Printer for traces of the key-value store, which decodes commands and keeps lines short.
 pub const PRINTER: Printer = Printer { command, shows_progress: false };
@@ -231,7 +233,7 @@ pub fn response(response: &Response) -> String {
 /// (`node::send_queue`). The size is approximately that on the wire.
 pub fn class_and_size<C: SimulatedCore>(message: &PeerMessage<C::Message>) -> (Class, usize) {
     match message {
-        PeerMessage::Consensus(message) => match C::summarize(message) {
+        PeerMessage::Consensus(message) => match message.summary() {
             MessageSummary::Urgent => (Class::Control, C::link_bytes(message)),
             _ => (Class::Bulk, C::link_bytes(message)),
         },

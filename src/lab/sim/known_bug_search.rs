@@ -6,10 +6,10 @@ use crate::bug_search::{
     BugSearch, search_for_access, search_for_peer, search_for_repair, search_for_store,
 };
 use crate::{SimulatedCore, hosts, swarm};
-use kvraft_consensus::Algorithm;
 use kvraft_consensus::raft::Raft;
-use kvraft_known_bugs::{KnownBug, RepairBug};
+use kvraft_core_api::Algorithm;
 use kvraft_simplex::Simplex;
+use kvraft_types::known_bugs::{KnownBug, RepairBug};
 
 /// Returns the algorithm with which `bug` is searched.
 pub fn algorithm_of(bug: KnownBug) -> Algorithm {

@@ -25,7 +25,7 @@
 //! end), `damage_limit` (promises to damaged clusters), `slowness` (liveness on slow links and
 //! disks), `greed` (overload), `readers` (client threads), [`server_settings`],
 //! [`trace_logs`] (logs in the trace),
-//! [`saved_run`] (runs in files). The [`scenario_runner`] runs [scenarios](kvraft_scenario) written
+//! [`saved_run`] (runs in files). The [`scenario_runner`] runs [scenarios](kvraft_chaos::scenario) written
 //! by users, and a [`script`] lets a test drive a run.
 //! Some seeds have [`users`] with different rights, and some standalone [`hosts`]. Everything that
 //! depends on the consensus core is behind [`SimulatedCore`], for [`raft`] and [`simplex`].
@@ -86,7 +86,7 @@ pub mod users;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
-use kvraft_scenario::Finding;
+use kvraft_chaos::scenario::Finding;
 use kvraft_types::Instant;
 use properties::soundness;
 use scenario_state::SimScenarioRunner;
@@ -94,7 +94,7 @@ use simulation::Simulation;
 
 pub use core_choice::{Simulate, run_schedule};
 pub use coverage::{Coverage, CoverageEvent};
-pub use kvraft_consensus::Algorithm;
+pub use kvraft_core_api::Algorithm;
 pub use properties::SimulatedCore;
 pub use properties::{PropertyViolation, Rule};
 pub use schedule::{RunSettings, Schedule};
@@ -203,7 +203,7 @@ fn begin<C: SimulatedCore>(
 
 /// Reports a panic as a violation: a node found one of its own invariants broken.
 fn panicked(panic: &(dyn std::any::Any + Send)) -> PropertyViolation {
-    let message = kvraft_record::panic_message(panic);
+    let message = kvraft_replica::record::panic_message(panic);
     let how =
         format!("a node stops on a broken invariant: {}", message.unwrap_or("no reason given"));
     PropertyViolation { rule: &soundness::RULE, how }

@@ -17,7 +17,7 @@ use super::properties::{PropertyResult, PropertyViolation, progress};
 use super::schedule::CrashLoss;
 use super::simulation::{ScheduledEvent, Simulation};
 use kvraft_chaos::link::{Distribution, Policy};
-use kvraft_consensus::roster::Change;
+use kvraft_core_api::roster::Change;
 use kvraft_types::{NodeId, Random};
 
 /// Longest message delay after the faults end: half of the shortest election timeout.

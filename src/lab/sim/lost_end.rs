@@ -16,7 +16,7 @@ use super::simulation::Simulation;
 use super::snapshot_fault::round_position;
 use kvraft_chaos::catalog::Damage;
 use kvraft_chaos::link::Policy;
-use kvraft_consensus::{Entry, Persist, ToBytes};
+use kvraft_core_api::{CoreHardState, Entry, Persist, ToBytes};
 use kvraft_storage::inspect::{Inspection, inspect};
 use kvraft_storage::required_end::{END_FILE, EndMarker};
 use kvraft_storage::{LogError, LogEvent, LogOptions, SegmentLog};
@@ -69,8 +69,7 @@ impl<C: SimulatedCore> Node<C> {
     /// Returns true if the node would recover again after a power cut.
     fn has_unfinished_recovery(&self) -> bool {
         let Some(Inspection { recovered: Ok((log, _)), .. }) = self.inspect() else { return true };
-        C::HardState::from_bytes(&log.hard_state)
-            .is_some_and(|state| C::after_loss(&state) == Some(state))
+        C::HardState::from_bytes(&log.hard_state).is_some_and(|state| state.after_loss() == state)
     }
 }
 

@@ -12,14 +12,14 @@ use super::schedule::{CrashLoss, RunSettings};
 use super::script::{Script, ScriptEvent};
 use kvraft_chaos::SkewedClock;
 use kvraft_config::quota::Quota;
-use kvraft_consensus::{Config, Configuration, Lease, TermAndVote, ToBytes};
-use kvraft_known_bugs::PeerBug;
+use kvraft_core_api::{Config, Configuration, CoreHardState, Lease, TermAndVote, ToBytes};
 use kvraft_kv::StateMachineOptions;
 use kvraft_kv::version::{AUTH_VERSION, FIRST_VERSION, LATEST_VERSION};
-use kvraft_limits::Limits;
 use kvraft_replica::{Event, OpenReport, Options, Output, Replica};
 use kvraft_storage::inspect::{Inspection, inspect};
 use kvraft_storage::{Crash, Identity, LogError, LogOptions, MemoryDisk, Recovered, SegmentLog};
+use kvraft_types::known_bugs::PeerBug;
+use kvraft_types::limits::Limits;
 use kvraft_types::{ClusterId, Instant, LogIndex, NodeId, Random, RequestId, Term};
 
 /// Arbitrary cluster id.
@@ -311,7 +311,7 @@ impl<C: SimulatedCore> Node<C> {
         let indexes = (log.log_start.0.0..=log.last_index.0).map(LogIndex);
         let terms = indexes.filter_map(|at| Some((at, *runs.range(..=at).next_back()?.1)));
         let hard_state = C::HardState::from_bytes(&log.hard_state).unwrap_or_default();
-        Ok((C::term_and_vote(&hard_state), terms.collect()))
+        Ok((hard_state.term_and_vote(), terms.collect()))
     }
 
     /// Returns the consensus core, if the node takes part in the cluster.

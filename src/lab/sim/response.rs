@@ -3,8 +3,8 @@
 use super::properties::PropertyViolation;
 use super::properties::soundness::unsound;
 use kvraft_checker::register::RegisterResponse;
+use kvraft_kv::protocol::{Consistency, RefusalReason, Request, Response};
 use kvraft_kv::{Answer, OperationResult, Outcome, Refusal, ResponseOp};
-use kvraft_protocol::{Consistency, RefusalReason, Request, Response};
 use kvraft_types::Revision;
 
 /// Interpretation of a response.

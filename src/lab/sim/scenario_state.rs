@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvraft_chaos::FaultId;
-use kvraft_scenario::{AdminAction, Finding, Interpreter, Observation, Scenario};
+use kvraft_chaos::scenario::{AdminAction, Finding, Interpreter, Observation, Scenario};
 use kvraft_types::{Instant, LogIndex, NodeId};
 
 /// Maximum lag of a member that follows closely: it has applied what was committed this long ago.

@@ -19,9 +19,9 @@ use crate::serde_time::{millis, millis_range};
 use crate::server_settings::ServerSettings;
 use crate::snapshot_fault::SnapshotFault;
 use kvraft_chaos::link::Policy;
-use kvraft_known_bugs::EnabledBug;
-use kvraft_limits::Limits;
-use kvraft_scenario::Scenario;
+use kvraft_chaos::scenario::Scenario;
+use kvraft_types::known_bugs::EnabledBug;
+use kvraft_types::limits::Limits;
 use kvraft_types::{NodeId, Random};
 
 /// Complete description of a run. The same schedule always produces exactly the same run.

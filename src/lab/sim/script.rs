@@ -9,8 +9,8 @@ use std::collections::BTreeSet;
 
 use super::SimulatedCore;
 use kvraft_config::retention::Retention;
-use kvraft_consensus::Consensus;
-use kvraft_protocol::{AdminResult, Response};
+use kvraft_core_api::{Consensus, CoreMessage};
+use kvraft_kv::protocol::{AdminResult, Response};
 use kvraft_replica::{Counters, Observation, Options, PeerMessage};
 use kvraft_types::{NodeId, RequestId, Revision};
 
@@ -66,7 +66,7 @@ impl<C: SimulatedCore> Script<C> {
 
     pub(crate) fn loses(&self, to: NodeId, message: &InFlightMessage<C>) -> bool {
         self.lose_entries_to == Some(to)
-            && matches!(message, PeerMessage::Consensus(message) if C::log_bytes(message) > 0)
+            && matches!(message, PeerMessage::Consensus(message) if message.log_bytes() > 0)
     }
 }
 

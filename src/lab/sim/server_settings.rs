@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::serde_time::{millis, millis_range};
 use kvraft_config::retention::Retention;
-use kvraft_consensus::Config;
-use kvraft_limits::{LARGEST_REQUEST_BYTES, Limits};
+use kvraft_core_api::Config;
+use kvraft_types::limits::{LARGEST_REQUEST_BYTES, Limits};
 use kvraft_types::{NodeId, Random};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -14,7 +14,7 @@ use super::fault_combinations::ms;
 use super::properties::{PropertyResult, PropertyViolation, Rule};
 use super::simulation::{ScheduledEvent, Simulation};
 use kvraft_chaos::link::Policy;
-use kvraft_known_bugs::PeerBug;
+use kvraft_types::known_bugs::PeerBug;
 use kvraft_types::{Instant, Random};
 
 static RULE: Rule = Rule {

@@ -22,7 +22,7 @@ use super::{SimulatedCore, format};
 use kvraft_chaos::Fault;
 use kvraft_chaos::Network;
 use kvraft_chaos::link::{Link, Policy, set_faults};
-use kvraft_consensus::{Configuration, Lie};
+use kvraft_core_api::{Configuration, Lie};
 use kvraft_kv::founding_commands;
 use kvraft_replica::{Event, PeerMessage};
 use kvraft_types::{Instant, LogIndex, NodeId, Random, RequestId, Term};

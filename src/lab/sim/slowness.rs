@@ -18,9 +18,9 @@ use super::properties::{PropertyResult, PropertyViolation, progress};
 use super::schedule::CrashLoss;
 use super::simulation::Simulation;
 use kvraft_chaos::link::Policy;
-use kvraft_consensus::speed::{Handover, Speed};
-use kvraft_known_bugs::{EnabledBug, PeerBug};
+use kvraft_core_api::speed::{Handover, Speed};
 use kvraft_types::Random;
+use kvraft_types::known_bugs::{EnabledBug, PeerBug};
 
 /// Share of the runs that have this check.
 const SHARE: f64 = 0.25;

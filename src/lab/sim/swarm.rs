@@ -27,10 +27,10 @@ use super::scenario_runner::support::rehearsal;
 use super::schedule::{ClientApi, ClientPlan, Fault, FaultTrigger, RunSettings, Schedule};
 use super::server_settings::ServerSettings;
 use kvraft_chaos::link::{Distribution, Policy};
+use kvraft_chaos::scenario::Scenario;
 use kvraft_config::Timings;
-use kvraft_known_bugs::EnabledBug;
-use kvraft_scenario::Scenario;
 use kvraft_types::Random;
+use kvraft_types::known_bugs::EnabledBug;
 
 /// Seeds that draw a run with users.
 pub const USER_SEEDS: Range<u64> = 7_000_000_000_000_000..8_000_000_000_000_000;

@@ -10,7 +10,7 @@ use crate::etcd_api::server::{ReplicaRequest, Server};
 use crate::properties::PropertyResult;
 use crate::simulation::{ScheduledEvent, Simulation};
 use kvraft_kv::Command;
-use kvraft_protocol::{Request, Response};
+use kvraft_kv::protocol::{Request, Response};
 use kvraft_types::{Instant, RequestId};
 
 /// Time after which the threads of a paused node look again.

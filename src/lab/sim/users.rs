@@ -11,10 +11,10 @@ use super::response::ClientOutcome;
 use kvraft_kv::auth::{
     AuthError, AuthOperation, Caller, Envelope, Permission, PermissionKind, ROOT, Receipt,
 };
+use kvraft_kv::protocol::{RefusalReason, Request, Response};
 use kvraft_kv::{
     Alarm, AlarmKind, AlarmUpdate, Command, Operation, PutRequest, RequestOp, Transaction,
 };
-use kvraft_protocol::{RefusalReason, Request, Response};
 use kvraft_types::{NodeId, Random};
 
 /// Users other than root. A role of the same name exists for each.

@@ -2,8 +2,8 @@
 
 use serde::Serialize;
 
+use kvraft_chaos::scenario::ExpectationResult;
 use kvraft_control::ControlError;
-use kvraft_scenario::ExpectationResult;
 use kvraft_supervisor::launch::LaunchError;
 
 /// Condition that must hold, in addition to a consistent history.

@@ -12,9 +12,9 @@ use super::recorder::{EtcdTap, Recorder};
 use super::workload::WorkloadReads;
 use super::{client, etcd};
 use kvraft_checker::history::Outcome;
-use kvraft_engine::Driver;
 use kvraft_etcd_client::tap::{tapped, with_window};
 use kvraft_etcd_client::{Client, Options, Reason};
+use kvraft_supervisor::engine::Driver;
 use kvraft_types::NodeId;
 
 /// Time limit for a request of the final checks, including its retries.

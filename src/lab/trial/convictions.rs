@@ -6,8 +6,8 @@ use std::time::Duration;
 use crate::check::Unmet;
 use kvraft_chaos::FaultKind;
 use kvraft_config::Address;
+use kvraft_control::evidence::evidence_file;
 use kvraft_control::{EventKind, SupervisorClient};
-use kvraft_evidence::evidence_file;
 use kvraft_types::NodeId;
 
 /// Number of recent events that are searched for convictions and for the faults that explain them.

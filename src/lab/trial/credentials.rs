@@ -7,14 +7,14 @@ use super::node_endpoints::NodeEndpoints;
 use kvraft_client::{ClientError, Consistency, Query, RangeRequest, prefix_end};
 use kvraft_config::{Address, ClusterDirectory, HostPort, PeerEndpoint};
 use kvraft_control::ClusterStatus;
-use kvraft_engine::{Driver, Kvraft, driver_of};
 use kvraft_etcd_client::{Client, Kind, Options};
-use kvraft_failure::Failure;
+use kvraft_kv::protocol::KeyValueClient;
 use kvraft_net::login::Login;
 use kvraft_net::tls::{Credentials, cluster_credentials};
-use kvraft_protocol::KeyValueClient;
-use kvraft_store_client::Access;
+use kvraft_supervisor::engine::{Driver, Kvraft, driver_of};
+use kvraft_supervisor::failure::Failure;
 use kvraft_supervisor::remote::ClientAccess;
+use kvraft_supervisor::store_client::Access;
 use kvraft_types::ClusterId;
 
 /// Time limit for testing the credentials.

@@ -1,8 +1,8 @@
 //! Parts of a scenario that an engine does not support.
 
+use kvraft_chaos::scenario::action::{AdminStep, StepAction};
+use kvraft_chaos::scenario::{Diagnostic, Scenario, Step};
 use kvraft_config::settings::{Change, Edit};
-use kvraft_scenario::action::{AdminStep, StepAction};
-use kvraft_scenario::{Diagnostic, Scenario, Step};
 use kvraft_supervisor::engine::{Engine, Feature};
 
 /// Returns the reasons why the scenario cannot run on `engine`.
@@ -43,8 +43,8 @@ pub fn check_step(step: &Step, engine: &'static dyn Engine) -> Option<Diagnostic
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kvraft_engine::{Etcd, Kvraft};
-    use kvraft_scenario::{Source, read};
+    use kvraft_chaos::scenario::{Source, read};
+    use kvraft_supervisor::engine::{Etcd, Kvraft};
 
     #[test]
     fn etcd_gets_its_flags_and_refuses_by_name_what_it_lacks() {

@@ -185,7 +185,7 @@ mod tests {
     use crate::disturbances::TimedAction;
     use kvraft_chaos::{ClusterView, FaultId, FaultSpec, Injection, NodeFault, NodeSelector};
     use kvraft_config::DiskFaultPolicy;
-    use kvraft_consensus::FaultModel;
+    use kvraft_core_api::FaultModel;
 
     const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
     const FIRST: NodeSelector = NodeSelector::Node(NodeId(1));

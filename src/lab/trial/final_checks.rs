@@ -25,12 +25,12 @@ use super::replicas::compare;
 use super::watch_observations::WatchObservations;
 use super::wording::node_list;
 use super::workload::WorkloadReads;
+use kvraft_chaos::scenario::ExpectationResult;
 use kvraft_checker::history::{Call, Outcome};
 use kvraft_client::prefix_end;
 use kvraft_config::Address;
 use kvraft_control::SupervisorClient;
 use kvraft_etcd_client::pb;
-use kvraft_scenario::ExpectationResult;
 use kvraft_supervisor::engine::Feature;
 use kvraft_types::NodeId;
 

@@ -28,10 +28,10 @@ use kvraft_checker::history::message::Id;
 use kvraft_client::prefix_end;
 use kvraft_config::Address;
 use kvraft_config::etcd::Version;
-use kvraft_engine::Etcd;
 use kvraft_etcd_client::survey::{Contact, Survey};
 use kvraft_etcd_client::{Client, Error, Reason, pb};
-use kvraft_protocol::KeyValueClient;
+use kvraft_kv::protocol::KeyValueClient;
+use kvraft_supervisor::engine::Etcd;
 use kvraft_types::NodeId;
 
 /// Number of attempts to compare the replicas. Another client may compact the chosen revision.

@@ -4,8 +4,8 @@ use std::ops::Range;
 
 use serde::Serialize;
 
+use kvraft_chaos::scenario::AdminAction;
 use kvraft_chaos::{FaultId, FaultKind};
-use kvraft_scenario::AdminAction;
 
 /// Kind of fault that consists of several records: forgetful disks, and one kill or more.
 pub(crate) const POWER_CUT: &str = "power-cut";

@@ -1,6 +1,6 @@
 //! Limit on the memory that a history may take while it is read or recorded.
 
-use kvraft_observe::{ProcessStats, available_memory};
+use kvraft_host::observe::{ProcessStats, available_memory};
 
 /// The check of one long key needs several times as much memory as its history.
 const SHARE: u64 = 5;

@@ -78,7 +78,7 @@ mod tests {
     use super::*;
     use kvraft_chaos::catalog::Corruption;
     use kvraft_chaos::{ClusterView, FaultId, FaultSpec, Injection, NodeFault, NodeSelector};
-    use kvraft_consensus::FaultModel;
+    use kvraft_core_api::FaultModel;
 
     fn corruption(node: NodeId, start: u64) -> Disturbances {
         let view = ClusterView { all: (1..=3).map(NodeId).collect(), ..ClusterView::default() };

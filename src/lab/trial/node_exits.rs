@@ -16,7 +16,7 @@ use super::check::{TrialCheck, Unmet};
 use super::disturbances::{Disturbances, TimedFault};
 use kvraft_chaos::{Fault, FaultSpec};
 use kvraft_control::{Cause, ClusterStatus, Event, EventKind, MembershipIntent};
-use kvraft_process::spawn::last_lines_of;
+use kvraft_host::process::spawn::last_lines_of;
 use kvraft_types::NodeId;
 
 /// Name of the check that no node has exited without a fault.

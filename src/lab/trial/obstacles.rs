@@ -11,8 +11,8 @@ use super::check::Unmet;
 use super::disturbances::ActionKind;
 use super::wording::{counted, list};
 use kvraft_chaos::Fault;
-use kvraft_consensus::roster::{Absence, Change, Roster};
 use kvraft_control::{ClusterStatus, MembershipIntent, NodeState, State};
+use kvraft_core_api::roster::{Absence, Change, Roster};
 use kvraft_health::Health;
 use kvraft_types::NodeId;
 

@@ -11,10 +11,10 @@ use std::path::PathBuf;
 use tokio::time::Instant;
 
 use kvraft_chaos::client::Method;
+use kvraft_chaos::scenario::program::{CallCondition, ServiceFault, ServiceFaultKind};
+use kvraft_chaos::scenario::{Diagnostic, Scenario};
 use kvraft_control::call_record::CallRecord;
-use kvraft_process::Notifier;
-use kvraft_scenario::program::{CallCondition, ServiceFault, ServiceFaultKind};
-use kvraft_scenario::{Diagnostic, Scenario};
+use kvraft_host::process::Notifier;
 
 /// Fault of a service, and its end.
 pub type ActiveServiceFault = (ServiceFaultKind, Instant);

@@ -13,9 +13,9 @@ use std::time::Duration;
 
 use crate::disturbances::{ActionKind, Disturbances, TimedAction, TimedFault};
 use crate::injected_fault::TimedRequest;
+use kvraft_chaos::scenario::action::{AdminStep, StepAction};
+use kvraft_chaos::scenario::{AdminAction, Step};
 use kvraft_chaos::{FaultSpec, Flap, NodeFault, NodeSelector};
-use kvraft_scenario::action::{AdminStep, StepAction};
-use kvraft_scenario::{AdminAction, Step};
 use kvraft_types::NodeId;
 
 const MILLISECOND: u64 = 1_000_000;

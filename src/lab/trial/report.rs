@@ -22,12 +22,12 @@ use super::statistics::{Curves, Statistics};
 use super::summary::{Summary, common_name};
 use super::verdict::{ClusterDescription, TrialRecording, TrialVerdict};
 use super::workload::Workload;
-use kvraft_advice::Command;
+use kvraft_chaos::scenario::Finding;
 use kvraft_checker::history::{Call, FUNCTIONS, Found, History, Operation, Outcome};
 use kvraft_checker::judge::Violation;
 use kvraft_checker::store::CitedRequest;
-use kvraft_observe::VERSION;
-use kvraft_scenario::Finding;
+use kvraft_host::observe::VERSION;
+use kvraft_text::advice::Command;
 use kvraft_types::NodeId;
 
 const TEMPLATE: &str = include_str!("report.html");

@@ -29,7 +29,7 @@ use super::verdict::{self, ClusterDescription, TrialRecording};
 use super::workload::Workload;
 use kvraft_checker::history::message::{Id, Note};
 use kvraft_config::Address;
-use kvraft_failure::Failure;
+use kvraft_supervisor::failure::Failure;
 use kvraft_types::NodeId;
 
 /// Average time that the final checks may take for each key. Slow links may outlast the run.

@@ -15,10 +15,10 @@ use super::scenario_summary::ScenarioSummary;
 use super::step_runner::{RunnerOptions, StepRunner};
 use super::verdict::TrialVerdict;
 use super::workload::{Workload, with_default};
+use kvraft_chaos::scenario::expectation::Expectation;
+use kvraft_chaos::scenario::{ExpectationResult, Finding, Scenario, Timeline, evaluate};
 use kvraft_checker::judge::SubjectVerdict;
 use kvraft_control::{ControlError, SupervisorClient, named_clients};
-use kvraft_scenario::expectation::Expectation;
-use kvraft_scenario::{ExpectationResult, Finding, Scenario, Timeline, evaluate};
 use kvraft_text::units::short_duration;
 
 /// Scenario in progress.

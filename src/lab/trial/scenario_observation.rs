@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use super::check::{TrialCheck, Unmet};
 use super::injected_fault::InjectedFault;
+use kvraft_chaos::scenario::calls::{CallOutcome, CallSample};
+use kvraft_chaos::scenario::expectation::OperationKind;
+use kvraft_chaos::scenario::{Answered, Roles};
 use kvraft_checker::history::{History, Outcome};
 use kvraft_control::{ClusterStatus, NodeStatus, State, SupervisorClient, named_clients};
-use kvraft_scenario::calls::{CallOutcome, CallSample};
-use kvraft_scenario::expectation::OperationKind;
-use kvraft_scenario::{Answered, Roles};
 use kvraft_types::NodeId;
 
 /// Returns true if there is a leader and every member follows it closely. That includes stopped

@@ -9,10 +9,12 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use kvraft_scenario::calls::CallStatistics;
-use kvraft_scenario::expectation::OperationKind;
-use kvraft_scenario::timeline::AlertPeriod;
-use kvraft_scenario::{ExpectationResult, ExpectationScope, Finding, Scenario, Skipped, Timeline};
+use kvraft_chaos::scenario::calls::CallStatistics;
+use kvraft_chaos::scenario::expectation::OperationKind;
+use kvraft_chaos::scenario::timeline::AlertPeriod;
+use kvraft_chaos::scenario::{
+    ExpectationResult, ExpectationScope, Finding, Scenario, Skipped, Timeline,
+};
 use kvraft_text::units::{short_duration, timestamp};
 
 /// Number of parts into which the lane of a named client is divided, unless they get too short.

@@ -15,14 +15,14 @@ use super::leader_monitor::Leadership;
 use super::rare_states::RareState;
 use super::watch_observations::WatchObservations;
 use super::workload::Workload;
+use kvraft_chaos::scenario::{ExpectationResult, Step};
 use kvraft_checker::evidence::has_acknowledged_write;
 use kvraft_checker::history::History;
 use kvraft_checker::judge::{Subject, SubjectVerdict};
 use kvraft_config::etcd::Version;
 use kvraft_control::{ClusterStatus, NodeState};
-use kvraft_failure::Exit;
-use kvraft_scenario::{ExpectationResult, Step};
 use kvraft_supervisor::engine;
+use kvraft_supervisor::failure::Exit;
 use kvraft_types::NodeId;
 
 /// Cluster of a trial.

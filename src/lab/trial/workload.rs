@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use kvraft_protocol::Consistency;
-pub use kvraft_scenario::WorkloadKind;
+pub use kvraft_chaos::scenario::WorkloadKind;
+use kvraft_kv::protocol::Consistency;
 
 /// Consistency of the clients' reads.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

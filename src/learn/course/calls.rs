@@ -2,12 +2,12 @@
 //!
 //! The page owns its run, and sends all steps with each move. So tabs do not disturb each other.
 
-use kvraft_stepper::{COMMANDS, Replayer};
+use crate::stepper::{COMMANDS, Replayer};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::catalog;
-use crate::script_file::{run_built_in, run_script};
+use crate::course::catalog;
+use crate::course::script_file::{run_built_in, run_script};
 
 /// Title of a script from the page that has none.
 pub const UNTITLED: &str = "Your script";

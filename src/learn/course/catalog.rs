@@ -1,6 +1,6 @@
 //! The lessons, the challenges and the core's test scripts, embedded in the program.
 
-use kvraft_stepper::Script;
+use crate::stepper::Script;
 use serde::Serialize;
 
 struct BuiltIn {

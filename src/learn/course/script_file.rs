@@ -1,9 +1,9 @@
 //! Running of a script from its text.
 
-use kvraft_stepper::limits::SCRIPT_BYTES;
-use kvraft_stepper::{Run, Script};
+use crate::stepper::limits::SCRIPT_BYTES;
+use crate::stepper::{Run, Script};
 
-use crate::catalog;
+use crate::course::catalog;
 
 pub fn too_large() -> String {
     format!("a script has at most {} KiB", SCRIPT_BYTES >> 10)

@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kvraft_types::{LogIndex, NodeId, RequestId, Term};
 
-use crate::frame::ClientView;
-use crate::machine::{Machine, Values, Write};
+use crate::stepper::frame::ClientView;
+use crate::stepper::machine::{Machine, Values, Write};
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Request {

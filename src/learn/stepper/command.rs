@@ -3,18 +3,18 @@
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
-use kvraft_consensus::MembershipChange;
-use kvraft_known_bugs::{Bug, EnabledBug};
+use kvraft_core_api::MembershipChange;
+use kvraft_types::known_bugs::{Bug, EnabledBug};
 use kvraft_types::{NodeId, Term};
 
-use crate::group::TICK_MILLIS;
-use crate::limits;
-use crate::machine::is_assignment;
-use crate::network::Selection;
-use crate::properties::Property;
-use crate::setup::Setup;
-use crate::shorthand::Words;
-use crate::visibility::{self, Part};
+use crate::stepper::group::TICK_MILLIS;
+use crate::stepper::limits;
+use crate::stepper::machine::is_assignment;
+use crate::stepper::network::Selection;
+use crate::stepper::properties::Property;
+use crate::stepper::setup::Setup;
+use crate::stepper::shorthand::Words;
+use crate::stepper::visibility::{self, Part};
 
 /// Form and effect of each command.
 pub const COMMANDS: &[(&str, &str)] = &[
@@ -324,7 +324,7 @@ fn cluster(size: &str, options: &[&str]) -> Result<Cluster, String> {
     let setup = &mut cluster.setup;
     for option in options {
         match option.split_once('=').unwrap_or_default() {
-            ("bug", name) => cluster.bug = Some(crate::raft::known_bug(name)?),
+            ("bug", name) => cluster.bug = Some(crate::stepper::raft::known_bug(name)?),
             ("logs", all) => cluster.logs = all.split('|').map(terms).collect::<Result<_, _>>()?,
             ("disks", "by-hand") => setup.manual_disks = true,
             ("reads", "by-lease") => setup.leases = true,

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use kvraft_types::{LogIndex, NodeId};
 use serde::Serialize;
 
-use crate::frame::{ClientView, Frame, NodeView};
-use crate::interpreter::Interpreter;
+use crate::stepper::frame::{ClientView, Frame, NodeView};
+use crate::stepper::interpreter::Interpreter;
 
 #[derive(Debug, Serialize)]
 pub struct Comparison {

@@ -3,10 +3,10 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, VecDeque};
 
-use kvraft_consensus::{Persist, SnapshotChunk, SnapshotMetadata};
+use kvraft_core_api::{Persist, SnapshotChunk, SnapshotMetadata};
 use kvraft_types::{LogIndex, WriteId};
 
-use crate::log::Log;
+use crate::stepper::log::Log;
 
 #[derive(Clone, Default)]
 pub struct Disk<H> {

@@ -1,10 +1,10 @@
 //! Entries in words.
 
 use bytes::Bytes;
-use kvraft_consensus::{Entry, Payload};
-use kvraft_printer::Printer;
+use kvraft_core_api::printer::Printer;
+use kvraft_core_api::{Entry, Payload};
 
-use crate::signed_write;
+use crate::stepper::signed_write;
 
 /// Describes the content of an entry.
 pub fn content(entry: &Entry) -> String {

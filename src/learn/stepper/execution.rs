@@ -4,16 +4,16 @@ use std::collections::BTreeSet;
 use std::mem;
 
 use bytes::Bytes;
-use kvraft_consensus::FaultModel;
+use kvraft_core_api::FaultModel;
 use kvraft_types::NodeId;
 
-use crate::command::{Command, NodeAction, Tampering};
-use crate::frame::{Frame, Sentence, node_list};
-use crate::group::{Group, TICK_MILLIS};
-use crate::limits;
-use crate::network::{Envelope, Selection};
-use crate::shorthand::{Words, expand};
-use crate::stepped_core::SteppedCore;
+use crate::stepper::command::{Command, NodeAction, Tampering};
+use crate::stepper::frame::{Frame, Sentence, node_list};
+use crate::stepper::group::{Group, TICK_MILLIS};
+use crate::stepper::limits;
+use crate::stepper::network::{Envelope, Selection};
+use crate::stepper::shorthand::{Words, expand};
+use crate::stepper::stepped_core::SteppedCore;
 
 /// Longest time that `next` waits for a timer.
 const NEXT_TICKS: u64 = 100;

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use kvraft_types::{LogIndex, NodeId, Term};
 use serde::Serialize;
 
-use crate::properties::{Property, Violation};
-use crate::visibility::Part;
+use crate::stepper::properties::{Property, Violation};
+use crate::stepper::visibility::Part;
 
 /// One step. It holds only the nodes and messages that are new since the previous frame.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]

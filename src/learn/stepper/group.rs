@@ -11,22 +11,22 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
-use kvraft_consensus::{
+use kvraft_core_api::{
     Config, Configuration, Entry, Input, Lease, MembershipChange, Payload, Role, SnapshotMetadata,
     Status, TermAndVote,
 };
 use kvraft_types::{Instant, LogIndex, NodeId, RequestId, Term, WriteId};
 
-use crate::assertion;
-use crate::clients::Clients;
-use crate::disk::Disk;
-use crate::frame::Sentence;
-use crate::log::Log;
-use crate::machine::Machine;
-use crate::network::{Envelope, Network};
-use crate::properties::{Checks, Property};
-use crate::setup::Setup;
-use crate::stepped_core::SteppedCore;
+use crate::stepper::assertion;
+use crate::stepper::clients::Clients;
+use crate::stepper::disk::Disk;
+use crate::stepper::frame::Sentence;
+use crate::stepper::log::Log;
+use crate::stepper::machine::Machine;
+use crate::stepper::network::{Envelope, Network};
+use crate::stepper::properties::{Checks, Property};
+use crate::stepper::setup::Setup;
+use crate::stepper::stepped_core::SteppedCore;
 
 pub const TICK_MILLIS: u64 = 10;
 

@@ -3,12 +3,12 @@
 use kvraft_consensus::raft::Raft;
 use kvraft_simplex::Simplex;
 
-use crate::command::{Cluster, Line};
-use crate::execution::{Execution, Usage};
-use crate::frame::{ClusterView, Frame, Sentence, node_list};
-use crate::group::Group;
-use crate::properties::Property;
-use crate::stepped_core::SteppedCore;
+use crate::stepper::command::{Cluster, Line};
+use crate::stepper::execution::{Execution, Usage};
+use crate::stepper::frame::{ClusterView, Frame, Sentence, node_list};
+use crate::stepper::group::Group;
+use crate::stepper::properties::Property;
+use crate::stepper::stepped_core::SteppedCore;
 
 #[derive(Clone, Default)]
 pub struct Interpreter {

@@ -1,6 +1,6 @@
 //! Log on a simulated disk, shared by the scripts, the model checker and the fuzzer.
 
-use kvraft_consensus::{
+use kvraft_core_api::{
     Configuration, Consensus, Entry, Payload, Persist, PersistedState, SnapshotMetadata,
 };
 use kvraft_types::{LogIndex, Term};

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use kvraft_consensus::Entry;
+use kvraft_core_api::Entry;
 use kvraft_types::{LogIndex, NodeId, RequestId, Term};
 use serde::{Serialize, Serializer};
 
-use crate::entry_text::describe;
-use crate::log::Log;
+use crate::stepper::entry_text::describe;
+use crate::stepper::log::Log;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Property {

@@ -2,10 +2,10 @@
 
 use serde::Serialize;
 
-use crate::command::Line;
-use crate::comparison::Comparison;
-use crate::frame::Frame;
-use crate::interpreter::Interpreter;
+use crate::stepper::command::Line;
+use crate::stepper::comparison::Comparison;
+use crate::stepper::frame::Frame;
+use crate::stepper::interpreter::Interpreter;
 
 /// Number of steps between two saved states.
 const INTERVAL: usize = 16;

@@ -7,10 +7,10 @@ use std::{fmt, mem};
 
 use serde::Serialize;
 
-use crate::command::Line;
-use crate::comparison::Comparison;
-use crate::frame::Frame;
-use crate::interpreter::Interpreter;
+use crate::stepper::command::Line;
+use crate::stepper::comparison::Comparison;
+use crate::stepper::frame::Frame;
+use crate::stepper::interpreter::Interpreter;
 
 /// Beginning of the paragraph of a conclusion that is the lesson's exercise.
 const EXERCISE: &str = "Try it:";

@@ -1,6 +1,6 @@
 //! Settings of a group.
 
-use kvraft_known_bugs::EnabledBug;
+use kvraft_types::known_bugs::EnabledBug;
 
 /// Settings for the cores of a group.
 #[derive(Clone, Copy, Default)]

@@ -1,13 +1,13 @@
 //! Interface of a core for the stepper.
 
 use bytes::Bytes;
-use kvraft_consensus::{Consensus, Effect, Entry, Input, Status, TermAndVote};
+use kvraft_core_api::{Consensus, Effect, Entry, Input, Status, TermAndVote};
 use kvraft_types::{Instant, LogIndex, NodeId, Term};
 
-use crate::frame::Sentence;
-use crate::log::Log;
-use crate::properties::Property;
-use crate::setup::Setup;
+use crate::stepper::frame::Sentence;
+use crate::stepper::log::Log;
+use crate::stepper::properties::Property;
+use crate::stepper::setup::Setup;
 
 /// One call of [`Consensus::step`].
 pub struct Transition<'a, C: Consensus> {

@@ -2,7 +2,7 @@
 //!
 //! # The rule
 //! Each call needs a share of the node's [budget](kvraft_net::memory_budget). Its method, and the
-//! other calls of its connection, decide [how soon](kvraft_limits::ledger) it is refused. Most
+//! other calls of its connection, decide [how soon](kvraft_types::limits::ledger) it is refused. Most
 //! calls need nothing else. For larger messages a call has one reservation, its *room*, which its
 //! response takes over from its request. So a call cannot keep one while it waits for another.
 //!
@@ -25,12 +25,12 @@ use tokio::sync::{Semaphore, watch};
 use tonic::Status;
 
 use super::method_kind::MethodKind;
-use kvraft_limits::ledger::{CallKind, Class};
-use kvraft_limits::{Limits, max_wait};
 use kvraft_net::memory_budget::{MemoryBudget, Reservation, SMALL_BYTES};
 use kvraft_net::pacer::Pacer;
 use kvraft_net::stall_timer::tight_timeout;
 use kvraft_net::sync::lock;
+use kvraft_types::limits::ledger::{CallKind, Class};
+use kvraft_types::limits::{Limits, max_wait};
 
 /// A message needs no reservation of its own up to this fraction of the memory of its call.
 const INCLUDED_DIVISOR: usize = 6;

@@ -105,9 +105,9 @@ mod tests {
 
     use super::*;
     use crate::admission::permit_within;
-    use kvraft_limits::ledger::Class;
     use kvraft_net::memory_budget::MemoryBudget;
     use kvraft_schema::pb::{etcdserverpb as pb, mvccpb};
+    use kvraft_types::limits::ledger::Class;
 
     const TIMED_OUT: &str = "etcdserver: request timed out";
 

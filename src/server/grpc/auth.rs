@@ -13,7 +13,7 @@ use super::call::Call;
 use super::header::current_header;
 use super::response::GrpcResponse;
 use super::status::{denied, retry_later};
-use kvraft_access::{Access, AccessError, Action};
+use crate::access::{Access, AccessError, Action};
 use kvraft_kv::auth::{
     AuthError, AuthOperation, AuthStore, PasswordHash, Permission, PermissionKind, ROOT,
     Requirement,
@@ -233,7 +233,7 @@ impl Auth {
 
 fn permission(message: Option<authpb::Permission>) -> Result<Permission, Status> {
     let missing = || Status::invalid_argument("etcdserver: permission not given");
-    kvraft_protocol::etcd::permission(message.ok_or_else(missing)?)
+    kvraft_kv::protocol::etcd::permission(message.ok_or_else(missing)?)
         .ok_or_else(|| denied(AuthError::InvalidManagement.into()))
 }
 

@@ -9,10 +9,10 @@ use futures::future::LocalBoxFuture;
 use futures::{FutureExt, TryFutureExt};
 
 use super::watch::hub::Hub;
-use kvraft_access::LocalReplica;
+use crate::access::LocalReplica;
 use kvraft_config::quota::Quota;
+use kvraft_kv::protocol::{AdminRequest, AdminResult, Consistency, Request, Response};
 use kvraft_kv::{Answer, Query, StateMachine};
-use kvraft_protocol::{AdminRequest, AdminResult, Consistency, Request, Response};
 use kvraft_replica::ReplicaStatus;
 use kvraft_types::{ClusterId, LeaseId, NodeId, Revision, Term};
 

@@ -32,11 +32,11 @@ use super::call_metrics::CallTracker;
 use super::request_body::{PREFIX_BYTES, RequestBody};
 use super::response::{self, Framed, GrpcResponse, Reply};
 use super::status;
-use kvraft_access::Meter;
-use kvraft_limits::ledger::Class;
+use crate::access::Meter;
+use kvraft_kv::protocol::etcd::CLUSTER_METADATA;
 use kvraft_net::memory_budget::{MemoryBudget, SMALL_BYTES};
-use kvraft_protocol::etcd::CLUSTER_METADATA;
 use kvraft_replica::transport::write_allowance;
+use kvraft_types::limits::ledger::Class;
 
 // A name that is given as text would be validated in every call.
 pub static API_VERSION: HeaderName = HeaderName::from_static("client-api-version");

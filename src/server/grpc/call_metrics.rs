@@ -14,8 +14,8 @@ use prometheus::{Histogram, HistogramOpts, HistogramVec};
 use tonic::Code;
 
 use super::gateway::descriptors;
-use kvraft_observe::MetricKind::Counter;
-use kvraft_observe::{Registry, report};
+use kvraft_host::observe::MetricKind::Counter;
+use kvraft_host::observe::{Registry, report};
 
 /// Names of the status codes in etcd's metrics, by number.
 const CODES: [&str; 17] = [

@@ -17,8 +17,8 @@ use super::kv::{Kv, unexpected_response};
 use super::member;
 use super::response::GrpcResponse;
 use super::status::{self, denied};
+use kvraft_kv::protocol::{MemberRequest, MemberResult, Response};
 use kvraft_kv::version::CLUSTER_INFO_VERSION;
-use kvraft_protocol::{MemberRequest, MemberResult, Response};
 use kvraft_schema::pb::etcdserverpb as pb;
 use kvraft_types::{NodeId, Revision};
 
@@ -191,5 +191,5 @@ fn member_id(id: u64) -> Result<NodeId, Status> {
 }
 
 fn no_such_member() -> Status {
-    status::from_member_refusal(kvraft_protocol::MemberRefusal::NotFound)
+    status::from_member_refusal(kvraft_kv::protocol::MemberRefusal::NotFound)
 }

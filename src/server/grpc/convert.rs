@@ -11,14 +11,14 @@ use tonic::Status;
 use super::list_item::{ListItem, StoredItem};
 use super::response::{Framed, ListMessage, Reply, list_bytes};
 use super::status;
+pub use kvraft_kv::protocol::etcd::key_value;
+use kvraft_kv::protocol::etcd::{revision, signed, unsigned};
 use kvraft_kv::store::KeyVersion;
 use kvraft_kv::{
     Answer, Compare, CompareResult, CompareTarget, DeleteRangeRequest, KeyValue, PutRequest,
     RangeRequest, RequestOp, ResponseOp, SortOrder, SortTarget, Transaction, TransactionResult,
     after,
 };
-pub use kvraft_protocol::etcd::key_value;
-use kvraft_protocol::etcd::{revision, signed, unsigned};
 use kvraft_schema::pb::etcdserverpb::compare::{CompareResult as Result_, CompareTarget as Target};
 use kvraft_schema::pb::etcdserverpb::{self as pb, request_op, response_op};
 use kvraft_types::{LeaseId, Revision};

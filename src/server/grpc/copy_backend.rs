@@ -15,9 +15,11 @@ use crate::read_batcher::ReadGroups;
 use crate::replica_copy::{CopyReader, CurrentCopy};
 use crate::watch::{Hub, Source};
 use kvraft_config::quota::Quota;
+use kvraft_kv::protocol::{
+    AdminRequest, AdminResult, Consistency, RefusalReason, Request, Response,
+};
 use kvraft_kv::{Answer, Query, StateMachine, is_one_key};
 use kvraft_net::pacer::{Pacer, ROUND_BYTES};
-use kvraft_protocol::{AdminRequest, AdminResult, Consistency, RefusalReason, Request, Response};
 use kvraft_replica::ReplicaStatus;
 use kvraft_types::{LeaseId, NodeId, Revision, Term};
 

@@ -13,6 +13,7 @@ use prost::Message;
 use tokio::sync::mpsc;
 pub use tonic::Status;
 
+use crate::access::{AccessControl, ConnectionAccess};
 use crate::admission::{Admission, AdmissionControl, CallPermit};
 use crate::backend::{Backend, BackendReplica};
 use crate::call::REPLY_QUEUE_CAPACITY;
@@ -22,7 +23,6 @@ use crate::response::{Framed, Reply};
 use crate::routes::{begin_call, identify};
 use crate::status::{self, denied};
 use crate::watch::WatchService;
-use kvraft_access::{AccessControl, ConnectionAccess};
 use kvraft_schema::pb::etcdserverpb as pb;
 
 /// Server of one thread.

@@ -20,10 +20,10 @@ use super::waiter_queue::{
     Joined, WaiterQueue, delete_created_at, is_created_at, with_unknown_code,
 };
 use super::watch::KeyRange;
-use kvraft_access::Action;
+use crate::access::Action;
 use kvraft_kv::auth::Requirement;
+use kvraft_kv::protocol::etcd::signed;
 use kvraft_kv::{KeyValue, PutRequest, RequestOp, Transaction};
-use kvraft_protocol::etcd::signed;
 use kvraft_schema::pb::v3electionpb as pb;
 use kvraft_types::Revision;
 

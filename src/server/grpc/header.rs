@@ -1,7 +1,7 @@
 //! Header of nearly every response. `schema/etcd/README.md` specifies its fields for each response.
 
 use super::backend::Backend;
-use kvraft_protocol::etcd::signed;
+use kvraft_kv::protocol::etcd::signed;
 use kvraft_schema::pb::etcdserverpb::ResponseHeader;
 use kvraft_types::Revision;
 

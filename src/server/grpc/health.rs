@@ -8,7 +8,7 @@ use tonic::Status;
 use super::call::{Call, reply};
 use super::response::GrpcResponse;
 use super::status::denied;
-use kvraft_access::Access;
+use crate::access::Access;
 use kvraft_schema::pb::grpc::health::v1 as pb;
 use kvraft_schema::pb::grpc::health::v1::health_check_response::ServingStatus;
 

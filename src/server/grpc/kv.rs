@@ -21,17 +21,17 @@ use super::query_offload::{Job, QueryOffloader, StoredRange, into_result};
 use super::request_body::PREFIX_BYTES;
 use super::response::{Framed, GrpcResponse, ListMessage, Reply, list_bytes};
 use super::status::{self, denied};
-use kvraft_access::{Access, Action};
+use crate::access::{Access, Action};
 use kvraft_kv::auth::Requirement;
 use kvraft_kv::limits::RequestLimits;
+use kvraft_kv::protocol::Consistency;
+use kvraft_kv::protocol::etcd::{signed, unsigned};
 use kvraft_kv::version::LATEST_VERSION;
 use kvraft_kv::{
     Answer, Command, DeleteRangeRequest, KeyValue, Operation, OperationResult, Outcome, PutRequest,
     Query, RangeRequest, Refusal, RequestOp, ResponseOp, StateMachine, Transaction,
     TransactionResult, is_one_key,
 };
-use kvraft_protocol::Consistency;
-use kvraft_protocol::etcd::{signed, unsigned};
 use kvraft_schema::pb::etcdserverpb::{self as pb, request_op};
 use kvraft_types::Revision;
 

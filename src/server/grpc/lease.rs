@@ -20,12 +20,12 @@ use super::query_offload::into_result;
 use super::request_body::RequestBody;
 use super::response::GrpcResponse;
 use super::status::{self, denied};
-use kvraft_access::Action;
+use crate::access::Action;
 use kvraft_kv::auth::Requirement;
 use kvraft_kv::limits::MAX_LEASE_TTL;
+use kvraft_kv::protocol::etcd::{signed, unsigned};
+use kvraft_kv::protocol::{Consistency, LeaseRequest, Response};
 use kvraft_kv::{Answer, CancelCheck, Operation, Outcome, Query, Refusal, StateMachine};
-use kvraft_protocol::etcd::{signed, unsigned};
-use kvraft_protocol::{Consistency, LeaseRequest, Response};
 use kvraft_schema::pb::etcdserverpb as pb;
 use kvraft_types::LeaseId;
 

@@ -25,6 +25,7 @@
 //! Generated services require futures that can move between threads. The lower layers of tonic have
 //! no such requirement; only the table of methods (`routes.rs`) is written by hand.
 
+pub mod access;
 mod admission;
 mod applied;
 mod auth;
@@ -37,6 +38,7 @@ pub(crate) mod convert;
 pub mod copy_backend;
 pub mod direct;
 mod election;
+pub mod etcd_snapshot;
 mod frames;
 mod gateway;
 mod header;

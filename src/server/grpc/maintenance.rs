@@ -13,14 +13,14 @@ use super::kv::{Kv, unexpected_response};
 use super::response::{Framed, GrpcResponse, Reply};
 use super::snapshot::{self, CLUSTER_VERSION};
 use super::status::{self, denied};
-use kvraft_access::Action;
-use kvraft_evidence::keys::split_key;
+use crate::access::Action;
+use kvraft_control::evidence::keys::split_key;
 use kvraft_kv::auth::Requirement;
+use kvraft_kv::protocol::etcd::{signed, unsigned};
+use kvraft_kv::protocol::{AdminRequest, AdminResult};
 use kvraft_kv::{
     Alarm, AlarmKind, AlarmUpdate, CancelCheck, Operation, OperationResult, Outcome, StateMachine,
 };
-use kvraft_protocol::etcd::{signed, unsigned};
-use kvraft_protocol::{AdminRequest, AdminResult};
 use kvraft_schema::pb::etcdserverpb as pb;
 use kvraft_schema::pb::etcdserverpb::alarm_request::AlarmAction;
 use kvraft_schema::pb::etcdserverpb::downgrade_request::DowngradeAction;

@@ -3,7 +3,7 @@
 use tonic::{Code, Status};
 
 use super::status;
-use kvraft_limits::ledger::CallKind;
+use kvraft_types::limits::ledger::CallKind;
 
 #[derive(Clone, Copy, Debug)]
 pub struct MethodKind {

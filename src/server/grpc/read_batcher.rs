@@ -34,8 +34,8 @@ use futures::future::{LocalBoxFuture, Shared, WeakShared};
 use tokio::sync::{Notify, oneshot};
 
 use kvraft_kv::Query;
+use kvraft_kv::protocol::{Consistency, RefusalReason, Request, Response};
 use kvraft_net::runtime::Runtime;
-use kvraft_protocol::{Consistency, RefusalReason, Request, Response};
 
 /// Permission to access the state, or the reason for a refusal.
 type Confirmation = Result<(), Response>;

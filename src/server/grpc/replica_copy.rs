@@ -22,7 +22,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use crate::watch::{Hub, Source};
-use kvraft_consensus::Consensus;
+use kvraft_core_api::Consensus;
 use kvraft_kv::StateMachine;
 use kvraft_net::runtime::Runtime;
 use kvraft_replica::Replica;

@@ -21,8 +21,8 @@ use tonic::{Code, Status};
 
 use super::admission::CallPermit;
 use super::{status, txn_size};
-use kvraft_limits::Limits;
 use kvraft_schema::pb::etcdserverpb::TxnRequest;
+use kvraft_types::limits::Limits;
 
 /// Returns the maximum size of a request message: as in etcd, that of a request plus 512 KiB.
 pub const fn max_message_bytes(limits: &Limits) -> usize {

@@ -29,7 +29,7 @@ use super::response::GrpcResponse;
 use super::startup_grace::StartupGrace;
 use super::status::{self, denied};
 use super::watch::WatchService;
-use kvraft_access::{Access, AccessError, Action, ConnectionAccess};
+use crate::access::{Access, AccessError, Action, ConnectionAccess};
 use kvraft_kv::auth::Requirement;
 
 /// Services of one connection.

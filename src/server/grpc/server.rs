@@ -39,14 +39,14 @@ use super::routes::Routes;
 use super::stall_detector::{StallDetector, TrackedBody};
 use super::startup_grace::StartupGrace;
 use super::write_batcher::WriteBatcher;
-use kvraft_access::{AccessControl, ConnectionAccess};
+use crate::access::{AccessControl, ConnectionAccess};
 use kvraft_config::gateway_errors::GatewayErrors;
+use kvraft_host::observe::origin_policy::OriginPolicy;
+use kvraft_host::observe::{ExtraRoutes, MetricsToken, RouteBody};
 use kvraft_net::connection_limit::{Connection, Connections};
 use kvraft_net::memory_budget::MemoryBudget;
 use kvraft_net::tls::{Acceptor, MaybeTlsStream, Protocol, Remote, is_native};
 use kvraft_net::trace;
-use kvraft_observe::origin_policy::OriginPolicy;
-use kvraft_observe::{ExtraRoutes, MetricsToken, RouteBody};
 
 pub use threads::{Accepted, ThreadParts};
 
@@ -227,7 +227,7 @@ impl Server {
             async move {
                 let (answer, permit) = match admitted {
                     Ok(permit) => {
-                        let trace = kvraft_observe::from_headers(request.headers());
+                        let trace = kvraft_host::observe::from_headers(request.headers());
                         let request = request.map(Body::new);
                         let answer = pin!(routes.answer(request, limit, Arc::clone(&permit)));
                         (trace::within(trace, answer).await, Some(permit))
@@ -313,7 +313,7 @@ impl Server {
         Gateway {
             calls: Rc::new(move |request, limit, permit| {
                 let routes = Rc::clone(&routes);
-                let trace = kvraft_observe::from_headers(request.headers());
+                let trace = kvraft_host::observe::from_headers(request.headers());
                 async move {
                     let answer = routes.answer(request, limit, permit);
                     trace::within(trace, answer).await

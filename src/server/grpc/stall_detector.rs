@@ -182,7 +182,7 @@ impl<D: Buf> Buf for TrackedChunk<D> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kvraft_limits::ledger::Class;
+    use kvraft_types::limits::ledger::Class;
 
     const STALL: Duration = Duration::from_secs(60);
 

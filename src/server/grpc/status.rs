@@ -4,11 +4,11 @@
 
 use tonic::{Code, Status};
 
-use kvraft_access::AccessError;
+use crate::access::AccessError;
 use kvraft_kv::auth::AuthError;
+use kvraft_kv::protocol::etcd::ANOTHER_CLUSTER;
+use kvraft_kv::protocol::{MemberRefusal, RefusalReason, Response};
 use kvraft_kv::{Refusal, ValidationError};
-use kvraft_protocol::etcd::ANOTHER_CLUSTER;
-use kvraft_protocol::{MemberRefusal, RefusalReason, Response};
 
 /// Defines a function for each error with a fixed text.
 macro_rules! errors {

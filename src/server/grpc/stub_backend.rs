@@ -9,10 +9,10 @@ use futures::future::LocalBoxFuture;
 
 use super::backend::{Backend, BackendReplica, Identity, SnapshotBytes};
 use super::watch::Hub;
-use kvraft_access::{Access, ConnectionAccess};
+use crate::access::{Access, ConnectionAccess};
+use kvraft_kv::protocol::{AdminRequest, AdminResult, Consistency, Request, Response};
 use kvraft_kv::{Answer, Query, StateMachine};
 use kvraft_net::tls::Remote;
-use kvraft_protocol::{AdminRequest, AdminResult, Consistency, Request, Response};
 use kvraft_replica::ReplicaStatus;
 use kvraft_types::{ClusterId, LeaseId, NodeId, Revision, Term};
 

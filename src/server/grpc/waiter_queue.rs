@@ -42,13 +42,13 @@ use super::convert::lease_id;
 use super::key_watcher::{KeyEvent, KeyWatcher};
 use super::kv::{Kv, unexpected_response};
 use super::status;
+use kvraft_kv::protocol::Consistency;
 use kvraft_kv::{
     Compare, CompareResult, CompareTarget, DeleteRangeRequest, KeyValue, PutRequest, Query,
     RangeRequest, RequestOp, ResponseOp, SortOrder, SortTarget, Transaction, TransactionResult,
     after,
 };
 use kvraft_net::trace;
-use kvraft_protocol::Consistency;
 use kvraft_types::Revision;
 
 /// Delay before the next attempt to read while there is no quorum.

@@ -1,7 +1,7 @@
 //! Admin requests and their results, as the node's log shows them.
 
-use kvraft_consensus::MembershipChange;
-use kvraft_protocol::{AdminRequest, AdminResult};
+use kvraft_core_api::MembershipChange;
+use kvraft_kv::protocol::{AdminRequest, AdminResult};
 
 pub fn describe(request: &AdminRequest, result: &AdminResult) -> String {
     let request = match request {

@@ -2,8 +2,8 @@
 
 use prometheus::IntCounterVec;
 
-use kvraft_observe::{MetricError, Registry};
-use kvraft_protocol::{AdminRequest, AdminResult};
+use kvraft_host::observe::{MetricError, Registry};
+use kvraft_kv::protocol::{AdminRequest, AdminResult};
 
 const KINDS: [&str; 3] = ["transfer", "change_membership", "take_snapshot"];
 

@@ -14,8 +14,8 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 use super::inbox::{Arrival, Arrivals, Inbox};
-use kvraft_peer::WireFormat;
-use kvraft_protocol::{AdminRequest, AdminResult};
+use crate::peer::WireFormat;
+use kvraft_kv::protocol::{AdminRequest, AdminResult};
 use kvraft_types::RequestId;
 
 /// Maximum number of requests in progress.

@@ -14,10 +14,10 @@ use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 
 use super::rotating_file::RotatingFile;
-use kvraft_access::{AuditLog, AuditRecord, AuditSink};
 use kvraft_config::{AuditSettings, NodeConfig};
+use kvraft_grpc::access::{AuditLog, AuditRecord, AuditSink};
+use kvraft_host::node_files::create_directory;
 use kvraft_net::sync::lock;
-use kvraft_node_files::create_directory;
 use kvraft_text::unix_millis;
 use kvraft_types::NodeId;
 

@@ -3,8 +3,8 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::audit_files::AuditFiles;
-use kvraft_access::{AccessControl, REFUSAL_REASONS};
-use kvraft_observe::{Registry, report};
+use kvraft_grpc::access::{AccessControl, REFUSAL_REASONS};
+use kvraft_host::observe::{Registry, report};
 
 pub fn report(registry: &Registry, control: &AccessControl, audit: &AuditFiles, is_enabled: bool) {
     let counters = &control.counters;

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::status::NodeView;
-use kvraft_limits::Limits;
+use crate::peer::WireFormat;
+use kvraft_host::observe::{Registry, memory_limit, report};
 use kvraft_net::memory_budget::MemoryBudget;
-use kvraft_observe::{Registry, memory_limit, report};
-use kvraft_peer::WireFormat;
 use kvraft_storage::Disk;
+use kvraft_types::limits::Limits;
 
 /// The default budget is this fraction of the memory that the data leaves. The rest is for new
 /// data, the connections and the allocator's waste.

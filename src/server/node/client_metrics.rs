@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 use prometheus::{Histogram, IntCounter};
 
 use kvraft_control::ServedRequests;
+use kvraft_host::observe::{LATENCY_BUCKETS, MetricError, Registry};
+use kvraft_kv::protocol::{Consistency, RefusalReason, Request, Response};
 use kvraft_kv::{Answer, OperationResult, Outcome, Refusal};
-use kvraft_observe::{LATENCY_BUCKETS, MetricError, Registry};
-use kvraft_protocol::{Consistency, RefusalReason, Request, Response};
 
 /// Kind of a client's request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

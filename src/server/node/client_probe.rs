@@ -11,15 +11,15 @@ use bytes::Bytes;
 use super::client_metrics::ClientMetrics;
 use super::client_threads::ClientThreads;
 use super::node_parts::NodeParts;
+use crate::peer::WireFormat;
 use kvraft_control::service_monitor::{Activity, PROBE_KEY, ProbeError, Service, ServiceMonitor};
 use kvraft_health::Access;
 use kvraft_kv::auth::Caller;
+use kvraft_kv::protocol::{Consistency, RefusalReason, Request, Response};
 use kvraft_kv::{Command, Operation, PutRequest, Query, RequestOp, StateMachine, Transaction};
-use kvraft_limits::ledger::CallKind;
-use kvraft_peer::WireFormat;
-use kvraft_protocol::{Consistency, RefusalReason, Request, Response};
 use kvraft_replica::quota::MemoryShortage;
 use kvraft_storage::Disk;
+use kvraft_types::limits::ledger::CallKind;
 
 pub struct ClientProbe<C: WireFormat, D: Disk> {
     pub node: Rc<NodeParts<C, D>>,

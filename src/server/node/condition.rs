@@ -8,19 +8,19 @@ use std::time::Duration;
 use super::hosting::ReadinessCheck;
 use super::node_parts::NodeParts;
 use super::{health_metrics, timeout_metrics};
-use kvraft_consensus::speed::{Impairment, Speed};
+use crate::peer::WireFormat;
 use kvraft_control::health::log_progress;
 use kvraft_control::own_view::OwnView;
 use kvraft_control::service_monitor::ServiceMonitor;
 use kvraft_control::{NodeStatus, ServedRequests};
+use kvraft_core_api::speed::{Impairment, Speed};
 use kvraft_health::timeouts::{TimeoutChanges, election_timeout};
 use kvraft_health::{
     Alarm, Condition, DatabaseSize, ElectionTimeout, Failure, RarePaths, Stall, StallDetector,
     StateSummary, describe_handover,
 };
+use kvraft_host::observe::{Registry, report};
 use kvraft_kv::{AlarmKind, StateMachine};
-use kvraft_observe::{Registry, report};
-use kvraft_peer::WireFormat;
 use kvraft_storage::Disk;
 use kvraft_types::NodeId;
 
@@ -146,8 +146,8 @@ impl<C: WireFormat, D: Disk> ConditionMonitor<C, D> {
         let status = self.node.view.node_status(Vec::new(), ServedRequests::default());
         let condition = self.condition(&status);
         let view = OwnView::of(C::FAULT_MODEL, &status, &condition);
-        let missed = |member| self.node.view.replica.borrow().missed_turns(member);
-        health_metrics::report(registry, status.node, &view, missed);
+        let missed = self.node.view.replica.borrow().missed_turns();
+        health_metrics::report(registry, status.node, &view, &missed);
         for alarm in Alarm::ALL {
             let is_raised = condition.alarms.contains(&alarm);
             report! { registry;

@@ -22,14 +22,14 @@ use super::inbox::Gate;
 use super::saved_faults::SavedFaults;
 use super::shutdown::Shutdown;
 use super::snapshot_file::SnapshotFile;
-use kvraft_access::{Access, AccessError, Action, ConnectionAccess};
 use kvraft_chaos::FaultTable;
-use kvraft_consensus::MembershipChange;
 use kvraft_control::{
     MemberAddress, NOT_ALLOWED, NodeStatus, admin_timeout, read_changes, write_outcome,
 };
+use kvraft_core_api::MembershipChange;
+use kvraft_grpc::access::{Access, AccessError, Action, ConnectionAccess};
 use kvraft_kv::auth::Requirement;
-use kvraft_protocol::{AdminRequest, AdminResult};
+use kvraft_kv::protocol::{AdminRequest, AdminResult};
 use kvraft_schema::control_capnp::node as schema;
 use kvraft_types::NodeId;
 

@@ -11,7 +11,7 @@ use super::run::{CoreParts, Launch, RunEnd, run_node as run_with};
 use evidence_writer::EvidenceWriter;
 use kvraft_config::NodeConfig;
 use kvraft_consensus::raft::Raft;
-use kvraft_consensus::{Algorithm, Config, Lie, Signer};
+use kvraft_core_api::{Algorithm, Config, Lie, Signer};
 use kvraft_simplex::keys::Keyring;
 use kvraft_simplex::liar::Liar;
 use kvraft_simplex::{Simplex, Voters};

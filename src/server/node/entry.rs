@@ -11,9 +11,9 @@ use crate::run::{Launch, RunEnd};
 use crate::run_options::RunOptions;
 use crate::{DirectoryLock, LogFile, NodeError, core_choice};
 use kvraft_config::{LogFormat, NodeConfig, steady_clock};
-use kvraft_node_files::sandbox;
-use kvraft_observe::VERSION;
-use kvraft_observe::log::{self, LogContext};
+use kvraft_host::node_files::sandbox;
+use kvraft_host::observe::VERSION;
+use kvraft_host::observe::log::{self, LogContext};
 use kvraft_storage::file_disk::rescue::resume;
 use kvraft_types::NodeId;
 
@@ -60,14 +60,14 @@ pub fn run(config: NodeConfig, options: RunOptions) -> Result<(), NodeError> {
 
 #[cfg(feature = "otel")]
 pub(super) fn start_export(node: Option<NodeId>) {
-    if let Err(error) = kvraft_observe::export::init("kvnode", node) {
+    if let Err(error) = kvraft_host::observe::export::init("kvnode", node) {
         tracing::error!("cannot export traces: {error}");
     }
 }
 
 #[cfg(feature = "otel")]
 pub(super) fn stop_export() {
-    kvraft_observe::export::shutdown(EXPORT_TIMEOUT);
+    kvraft_host::observe::export::shutdown(EXPORT_TIMEOUT);
 }
 
 /// Directs the program's log and its panics to `node.log`. The returned context holds the

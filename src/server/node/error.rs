@@ -3,8 +3,8 @@
 use std::io;
 use std::path::PathBuf;
 
-use kvraft_node_files::LockError;
-use kvraft_observe::{HttpError, MetricError};
+use kvraft_host::node_files::LockError;
+use kvraft_host::observe::{HttpError, MetricError};
 use kvraft_replica::Fatal;
 use kvraft_rpc::TransportError;
 use kvraft_storage::{DiskError, LogError};

@@ -13,7 +13,7 @@ use prometheus::core::Collector;
 use prometheus::{Histogram, HistogramVec};
 
 use kvraft_grpc::ETCD_VERSION;
-use kvraft_observe::{MetricError, Registry, report};
+use kvraft_host::observe::{MetricError, Registry, report};
 use kvraft_replica::ReplicaStatus;
 use kvraft_types::NodeId;
 

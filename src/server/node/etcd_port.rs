@@ -11,11 +11,11 @@ use super::event_loop::log_throttle;
 use super::in_flight::ConnectionShare;
 use super::node_parts::{AbortOnDrop, LISTEN_TIMEOUT, NodeParts, spawn};
 use super::replica_link::{BackendSettings, ReplicaSide, Route};
+use crate::peer::WireFormat;
 use kvraft_config::{Address, NodeConfig};
 use kvraft_grpc::read_batcher::ReadBatcher;
 use kvraft_grpc::{GrpcLimits, Identity, NativeServer, Server};
-use kvraft_observe::ProbeSource;
-use kvraft_peer::WireFormat;
+use kvraft_host::observe::ProbeSource;
 use kvraft_rpc::listen_within;
 use kvraft_storage::Disk;
 
@@ -98,7 +98,7 @@ impl<C: WireFormat, D: Disk + 'static> EtcdPort<'_, C, D> {
             status: Box::new(move || for_status.status()),
             lease_ends: Box::new(move || for_leases.replica.borrow().lease_ends()),
             metrics: self.metrics.clone(),
-            metrics_page: Rc::new(move || kvraft_observe::metrics(&registry, &*probe)),
+            metrics_page: Rc::new(move || kvraft_host::observe::metrics(&registry, &*probe)),
             native: self.native.clone(),
             complaint: log_throttle(),
         }

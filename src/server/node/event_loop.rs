@@ -48,10 +48,10 @@ use super::metrics::NodeMetrics;
 use super::peers::{Peers, allows_old_releases};
 use super::shutdown::Shutdown;
 use super::state_change_log::StateChangeLog;
-use kvraft_consensus::{Role, Status};
+use crate::peer::WireFormat;
+use kvraft_core_api::{CoreMessage, Role, Status};
 use kvraft_grpc::replica_copy::{CopyPublisher, CopyReader, ReplicaCopy};
 use kvraft_net::rate_limit::LogThrottle;
-use kvraft_peer::WireFormat;
 use kvraft_replica::{CorePosition, Event, Fatal, Output, PeerMessage, Replica, SnapshotNotice};
 use kvraft_storage::Disk;
 use kvraft_types::{Instant, NodeId};
@@ -178,7 +178,7 @@ impl<C: WireFormat, D: Disk> EventLoop<C, D> {
             && let Some(event) = self.inbox.pop()
         {
             if let Event::Peer { from, message: PeerMessage::Consensus(message) } = &event {
-                self.metrics.count_received(C::summarize(message));
+                self.metrics.count_received(message.summary());
                 if replica.state().is_some_and(|machine| allows_old_releases(machine.version())) {
                     self.peers.borrow_mut().check_release(self.clock.true_now(), *from, message);
                 }
@@ -253,7 +253,7 @@ impl<C: WireFormat, D: Disk> EventLoop<C, D> {
             match output {
                 Output::Send { to, message } => {
                     if let PeerMessage::Consensus(message) = &message {
-                        self.metrics.count_sent(C::summarize(message));
+                        self.metrics.count_sent(message.summary());
                     }
                     peers.send(now, to, message);
                 }

@@ -21,12 +21,12 @@ use tokio::sync::Notify;
 use super::clock::Clock;
 use super::inbox::Inbox;
 use super::peers::Peers;
+use crate::peer::WireFormat;
 use kvraft_chaos::link::Policy;
 use kvraft_chaos::{FaultId, FaultTable, link_faults};
 use kvraft_config::steady_clock::steady_millis;
-use kvraft_consensus::Lie;
-pub use kvraft_node_files::FAULTS_FILE;
-use kvraft_peer::WireFormat;
+use kvraft_core_api::Lie;
+pub use kvraft_host::node_files::FAULTS_FILE;
 use kvraft_storage::DiskFaultInjector;
 use kvraft_types::{Instant, NodeId};
 

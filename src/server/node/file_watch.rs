@@ -35,9 +35,9 @@ use prometheus::IntCounter;
 use super::event_loop::log_throttle;
 use super::rotating_file::append_to;
 use super::{LogFile, NodeError};
-use kvraft_consensus::Consensus;
+use kvraft_core_api::Consensus;
+use kvraft_host::observe::Registry;
 use kvraft_net::rate_limit::LogThrottle;
-use kvraft_observe::Registry;
 use kvraft_replica::{Replica, log_rewrite};
 use kvraft_rpc::KeptSocket;
 use kvraft_storage::FileDisk;
@@ -46,7 +46,7 @@ use kvraft_storage::file_disk::watch::{
 };
 use small_files::SmallFiles;
 
-use kvraft_node_files::create_directory;
+use kvraft_host::node_files::create_directory;
 pub(crate) use rescue::Rescue;
 pub(crate) use save::{Ending, MemoryState};
 

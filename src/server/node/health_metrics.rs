@@ -1,8 +1,10 @@
 //! Metrics from which a query can tell the cluster's health without a supervisor.
 
+use std::collections::BTreeMap;
+
 use kvraft_control::own_view::OwnView;
 use kvraft_health::Trouble;
-use kvraft_observe::{Registry, report};
+use kvraft_host::observe::{Registry, report};
 use kvraft_types::NodeId;
 
 /// Reports this node's [view of the health](OwnView).
@@ -10,7 +12,7 @@ pub fn report(
     registry: &Registry,
     node: NodeId,
     view: &OwnView,
-    missed_turns: impl Fn(NodeId) -> u64,
+    missed_turns: &BTreeMap<NodeId, u64>,
 ) {
     report! { registry;
         Gauge "kvraft_member_info" {member: node} = true,
@@ -30,7 +32,7 @@ pub fn report(
             Gauge "kvraft_member_impaired" {member: member} = trouble.is_some(),
                 "1 if the member has a problem that `kvctl cluster status` would name. Only a \
                  leader judges other members.";
-            Counter "kvraft_missed_turns_total" {member: member} = missed_turns(member),
+            Counter "kvraft_missed_turns_total" {member: member} = *missed_turns.get(&member).unwrap_or(&0),
                 "Views of a Byzantine cluster that were skipped while the member was their \
                  proposer.";
         }

@@ -16,9 +16,9 @@ use tokio::time::Instant;
 
 use super::inbox::{Gate, Inbox};
 use super::peers::Peers;
+use crate::peer::{self as peer_messages, WireFormat};
 use kvraft_config::NodeConfig;
 use kvraft_control::{IN_FLIGHT_FILE, saved_messages_file};
-use kvraft_peer::{self as peer_messages, WireFormat};
 use kvraft_schema::control_capnp::hold as schema;
 use kvraft_types::NodeId;
 

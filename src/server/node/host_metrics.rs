@@ -1,7 +1,7 @@
 //! Metrics of a standalone node's agreement with the listed hosts.
 
 use super::hosting::KnownHosts;
-use kvraft_observe::{Registry, report};
+use kvraft_host::observe::{Registry, report};
 
 pub(crate) fn report(registry: &Registry, known: &KnownHosts) {
     let help = "Listed hosts with the data of another cluster (foreign), and 1 if a later \

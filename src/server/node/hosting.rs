@@ -10,8 +10,8 @@ use super::admin_requests::InFlightAdminRequests;
 use super::in_flight::InFlightRequests;
 use super::shutdown::Shutdown;
 use kvraft_config::HostPort;
-use kvraft_hosts::NodeState;
 use kvraft_net::tls::Remote;
+use kvraft_replica::hosts::NodeState;
 use kvraft_schema::peer_capnp::discovery;
 use kvraft_types::NodeId;
 

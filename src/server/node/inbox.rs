@@ -20,8 +20,8 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
-use kvraft_peer::{self as peer_messages, WireFormat};
-use kvraft_protocol::{AdminRequest, Request};
+use crate::peer::{self as peer_messages, WireFormat};
+use kvraft_kv::protocol::{AdminRequest, Request};
 use kvraft_replica::{Event, PeerMessage};
 use kvraft_types::{NodeId, RequestId, TraceContext};
 
@@ -180,7 +180,7 @@ mod tests {
 
     use super::*;
     use kvraft_consensus::raft::Raft;
-    use kvraft_protocol::Response;
+    use kvraft_kv::protocol::Response;
 
     #[test]
     fn requests_and_messages_leave_in_the_order_of_their_arrival() {

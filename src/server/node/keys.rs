@@ -4,8 +4,8 @@ use std::io;
 
 use super::NodeError;
 use kvraft_config::{ConfigError, NodeConfig};
-use kvraft_consensus::Configuration;
-use kvraft_evidence::keys::{PublicKeys, public_keys_file, secret_key_file};
+use kvraft_control::evidence::keys::{PublicKeys, public_keys_file, secret_key_file};
+use kvraft_core_api::Configuration;
 use kvraft_rpc::TransportError;
 use kvraft_simplex::keys::Ed25519;
 

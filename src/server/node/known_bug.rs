@@ -4,7 +4,7 @@
 //! variable names the bug, and a supervisor passes it on to its nodes: `KVRAFT_BUG=ack-before-disk
 //! kvctl cluster up`.
 
-use kvraft_known_bugs::{EnabledBug, KnownBug};
+use kvraft_types::known_bugs::{EnabledBug, KnownBug};
 
 /// Environment variable that names the bug.
 pub const VARIABLE: &str = "KVRAFT_BUG";

@@ -3,11 +3,11 @@
 //! The series of a peer exist while it is a member.
 
 use crate::etcd_metrics::etcd_id;
+use crate::peer::WireFormat;
 use crate::peer_server::PeerServer;
 use crate::peers::Peers;
 use kvraft_health::assumed_match;
-use kvraft_observe::{Registry, report};
-use kvraft_peer::WireFormat;
+use kvraft_host::observe::{Registry, report};
 use kvraft_replica::ReplicaStatus;
 use kvraft_rpc::ServerCounters;
 use kvraft_types::Instant;

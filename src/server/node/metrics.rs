@@ -13,8 +13,8 @@ use std::cell::Cell;
 use prometheus::{Histogram, HistogramVec};
 
 use super::etcd_metrics::EtcdMetrics;
-use kvraft_consensus::{FaultModel, MessageSummary, Role};
-use kvraft_observe::{LATENCY_BUCKETS, MetricError, Registry, report};
+use kvraft_core_api::{FaultModel, MessageSummary, Role};
+use kvraft_host::observe::{LATENCY_BUCKETS, MetricError, Registry, report};
 use kvraft_replica::{ReplicaStatus, Samples};
 use kvraft_storage::WriteTimings;
 use kvraft_types::NodeId;

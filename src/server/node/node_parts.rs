@@ -19,12 +19,12 @@ use super::peers::Peers;
 use super::shutdown::Shutdown;
 use super::status::NodeView;
 use super::tls::NodeSecurity;
-use kvraft_access::AccessControl;
+use crate::peer::WireFormat;
 use kvraft_config::NodeConfig;
 use kvraft_grpc::CallMetrics;
+use kvraft_grpc::access::AccessControl;
 use kvraft_grpc::replica_copy::{CopyPublisher, CopyReader};
-use kvraft_observe::{MetricsToken, Registry};
-use kvraft_peer::WireFormat;
+use kvraft_host::observe::{MetricsToken, Registry};
 use kvraft_storage::Disk;
 
 /// Time for which an occupied address is retried, because its previous owner may be exiting.

@@ -24,10 +24,10 @@ use std::time::Instant;
 
 use super::inbox::Inbox;
 use super::peers::Peers;
+use crate::peer::{self as peer_messages, Batch, WireFormat};
 use delayed_returns::DelayedReturns;
 use kvraft_config::PeerUrls;
 use kvraft_net::tls::RemoteCertificate;
-use kvraft_peer::{self as peer_messages, Batch, WireFormat};
 use kvraft_schema::peer_capnp::{batch, discovery, peer as schema};
 use kvraft_types::{ClusterId, NodeId};
 

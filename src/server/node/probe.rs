@@ -8,8 +8,8 @@ use super::node_parts::NodeParts;
 use super::{
     auth_metrics, client_memory, etcd_metrics, host_metrics, link_metrics, metrics, watch_metrics,
 };
-use kvraft_observe::{ProbeSource, TlsMetrics};
-use kvraft_peer::WireFormat;
+use crate::peer::WireFormat;
+use kvraft_host::observe::{ProbeSource, TlsMetrics};
 use kvraft_rpc::ServerCounters;
 use kvraft_storage::Disk;
 

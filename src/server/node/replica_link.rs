@@ -29,10 +29,12 @@ use kvraft_grpc::{
     Backend, CALL_TIMEOUT, Identity, MetricsPage, NativeServer, Server, SnapshotBytes,
 };
 use kvraft_kv::Answer;
+use kvraft_kv::protocol::{
+    AdminRequest, AdminResult, Consistency, RefusalReason, Request, Response,
+};
 use kvraft_net::pacer::{Pacer, ROUND_BYTES};
 use kvraft_net::rate_limit::LogThrottle;
 use kvraft_net::trace;
-use kvraft_protocol::{AdminRequest, AdminResult, Consistency, RefusalReason, Request, Response};
 use kvraft_replica::ReplicaStatus;
 use kvraft_replica::transport::write_allowance;
 use kvraft_rpc::client_messages::MAX_TIMEOUT;

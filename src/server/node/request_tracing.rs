@@ -21,8 +21,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
-use kvraft_consensus::Consensus;
-use kvraft_observe::export::{self, Span, SpanRole};
+use kvraft_core_api::Consensus;
+use kvraft_host::observe::export::{self, Span, SpanRole};
 use kvraft_replica::{Replica, Stage, TracedRequest};
 use kvraft_storage::Disk;
 use kvraft_types::{LogIndex, NodeId, RequestId, Term, TraceContext};

@@ -9,7 +9,7 @@ use super::faults::{FAULTS_FILE, Faults};
 use kvraft_chaos::{FaultTable, NodeFault};
 use kvraft_config::replace_file;
 use kvraft_config::steady_clock::steady_millis;
-pub use kvraft_node_files::LEDGER_FILE;
+pub use kvraft_host::node_files::LEDGER_FILE;
 
 /// Faults of the whole cluster, as the last operator described them.
 #[derive(Default, Serialize, Deserialize)]

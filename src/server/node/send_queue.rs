@@ -23,9 +23,9 @@
 use std::collections::VecDeque;
 use std::time::Instant;
 
+use crate::peer::{self as peer_messages, WireFormat};
 use kvraft_chaos::link::Class;
-use kvraft_consensus::MessageSummary;
-use kvraft_peer::{self as peer_messages, WireFormat};
+use kvraft_core_api::{CoreMessage, MessageSummary};
 use kvraft_replica::PeerMessage;
 use kvraft_replica::transport::may_overtake;
 
@@ -103,7 +103,7 @@ impl<C: WireFormat> QueuedMessage<C> {
 /// True if the message is small and other nodes wait for it.
 fn is_urgent<C: WireFormat>(QueuedMessage { size, message, .. }: &QueuedMessage<C>) -> bool {
     match message {
-        PeerMessage::Consensus(message) => C::summarize(message) == MessageSummary::Urgent,
+        PeerMessage::Consensus(message) => message.summary() == MessageSummary::Urgent,
         PeerMessage::ForwardReply { .. } => *size <= SMALL_REPLY,
         PeerMessage::ForwardUnknown { .. } => true,
         PeerMessage::Forward { .. }
@@ -230,8 +230,8 @@ mod tests {
 
     use super::*;
     use kvraft_consensus::raft::{Message, Raft};
-    use kvraft_consensus::{Entry, Payload};
-    use kvraft_protocol::Response;
+    use kvraft_core_api::{Entry, Payload};
+    use kvraft_kv::protocol::Response;
     use kvraft_types::{LogIndex, RequestId, Term};
 
     fn vote(term: u64) -> PeerMessage<Message> {

@@ -35,7 +35,7 @@
 //! loop passes this hint on, so that the followers of a dead leader need not wait for a timeout.
 //!
 //! If the peer has several URLs, the sender tries each of them
-//! ([`kvraft_discovery::peer_connector`]) before it pauses.
+//! ([`kvraft_host::discovery::peer_connector`]) before it pauses.
 
 use std::cell::{Cell, RefCell};
 use std::convert::Infallible;
@@ -51,11 +51,11 @@ use tokio::sync::Notify;
 use tokio::time::MissedTickBehavior;
 
 use super::send_queue::{BatchLimits, OutgoingBatch, QueuedMessage, SendQueue, SendQueueLimits};
+use crate::peer::{self as peer_messages, WireFormat};
 use kvraft_config::PeerUrls;
-use kvraft_discovery::peer_connector::{PeerConnector, Reach};
+use kvraft_host::discovery::peer_connector::{PeerConnector, Reach};
 use kvraft_net::rate_limit::LogThrottle;
 use kvraft_net::tls::{Credentials, until_rejected};
-use kvraft_peer::{self as peer_messages, WireFormat};
 use kvraft_replica::PeerMessage;
 use kvraft_replica::transport::{delivery_timeout, is_congested, is_large_forward};
 use kvraft_rpc::{Connection, Limits, Socket};

@@ -21,16 +21,16 @@ use super::saved_faults::SavedFaults;
 use super::sender::PEER_LIMITS;
 use super::tls::{NodeSecurity, is_of_local_cluster};
 use super::{NodeError, hold};
+use crate::peer::WireFormat;
 use kvraft_config::{Address, NodeConfig};
 use kvraft_control::ServedRequests;
 use kvraft_grpc::NativeServer;
 use kvraft_grpc::read_batcher::ReadBatcher;
-use kvraft_net::local_users::LocalUsers;
-use kvraft_observe::{
+use kvraft_host::observe::{
     ExtraRoutes, HttpAccess, HttpError, HttpLimits, HttpServer, MetricsToken, ProbeSource,
     Registry, TlsMetrics,
 };
-use kvraft_peer::WireFormat;
+use kvraft_net::local_users::LocalUsers;
 use kvraft_replica::transport::has_removed;
 use kvraft_rpc::{self as rpc, KeptSocket, Limits, Server, ServerOptions, Socket, listen_within};
 use kvraft_storage::Disk;

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use kvraft_config::{NodeConfig, replace_file};
-use kvraft_node_files::DataDirectory;
+use kvraft_host::node_files::DataDirectory;
 use kvraft_storage::Identity;
 
 /// Refusal to create a second log for a node.

@@ -3,8 +3,8 @@
 //! The consensus core does not write to the log: it only handles inputs and returns effects. So the
 //! node compares its position before and after every turn, and logs the difference.
 
-use kvraft_consensus::{Consensus, Role};
-use kvraft_observe::log::LogContext;
+use kvraft_core_api::{Consensus, Role};
+use kvraft_host::observe::log::LogContext;
 use kvraft_replica::{CorePosition, Replica};
 use kvraft_storage::Disk;
 

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use super::clock::Clock;
 use super::faults::Faults;
+use crate::peer::WireFormat;
 use kvraft_config::NodeConfig;
-use kvraft_consensus::{GroupCommit, Timeouts};
 use kvraft_control::{LinkTraffic, MemberAddress, NodeStatus, PeerStatus, ServedRequests};
-use kvraft_hosts::NodeState;
-use kvraft_observe::build_info;
-use kvraft_peer::WireFormat;
+use kvraft_core_api::{GroupCommit, Timeouts};
+use kvraft_host::observe::build_info;
+use kvraft_replica::hosts::NodeState;
 use kvraft_replica::{Replica, ReplicaStatus};
 use kvraft_rpc::client_messages::Hello;
 use kvraft_storage::Disk;
@@ -209,7 +209,7 @@ impl<C: WireFormat, D: Disk> NodeView<C, D> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kvraft_consensus::Role;
+    use kvraft_core_api::Role;
     use kvraft_types::{LogIndex, NodeId, Term};
 
     const HEARTBEAT: Duration = Duration::from_millis(50);

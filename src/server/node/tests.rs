@@ -10,13 +10,13 @@ use tokio::task::JoinHandle;
 use super::metrics::NodeMetrics;
 use super::send_queue::{QueuedMessage, SendQueueLimits};
 use super::sender::PeerSender;
+use crate::peer as peer_messages;
 use kvraft_chaos::link::Policy;
 use kvraft_config::{Address, PeerUrls};
 use kvraft_consensus::raft::{Message, Raft, RecoveryAnswer};
-use kvraft_consensus::{Configuration, Entry, Payload};
+use kvraft_core_api::{Configuration, Entry, Payload};
+use kvraft_host::observe::Registry;
 use kvraft_net::tls::{CertificateInfo, PeerName};
-use kvraft_observe::Registry;
-use kvraft_peer as peer_messages;
 use kvraft_replica::PeerMessage;
 use kvraft_rpc::{Listener, Stream, listen};
 use kvraft_schema::peer_capnp;
@@ -110,7 +110,7 @@ fn a_peer_that_never_reads_costs_no_more_than_the_bound() {
             from: US,
             to: THEM,
             urls: fixture.address.clone().into(),
-            reach: kvraft_discovery::peer_connector::Reach::Owner,
+            reach: kvraft_host::discovery::peer_connector::Reach::Owner,
             tls: None,
             keys: None,
         };
@@ -151,7 +151,7 @@ fn queued_messages_are_delivered_in_order() {
             from: US,
             to: THEM,
             urls: fixture.address.clone().into(),
-            reach: kvraft_discovery::peer_connector::Reach::Owner,
+            reach: kvraft_host::discovery::peer_connector::Reach::Owner,
             tls: None,
             keys: None,
         };
@@ -173,7 +173,7 @@ async fn size_of_repeat(message: PeerMessage<Message>, reads_deltas: bool) -> us
         from: US,
         to: THEM,
         urls: fixture.address.clone().into(),
-        reach: kvraft_discovery::peer_connector::Reach::Owner,
+        reach: kvraft_host::discovery::peer_connector::Reach::Owner,
         tls: None,
         keys: None,
     };
@@ -224,7 +224,7 @@ fn a_connection_begins_with_an_empty_batch() {
             from: US,
             to: THEM,
             urls,
-            reach: kvraft_discovery::peer_connector::Reach::Owner,
+            reach: kvraft_host::discovery::peer_connector::Reach::Owner,
             tls: None,
             keys: None,
         };
@@ -284,7 +284,7 @@ fn peers(join_addresses: BTreeMap<NodeId, Address>) -> Peers {
         join_addresses,
         delivery: delivery(),
         delay: Duration::ZERO,
-        limits: kvraft_limits::Limits::DEFAULT,
+        limits: kvraft_types::limits::Limits::DEFAULT,
         tls: None,
         keys: None,
         hosts: None,

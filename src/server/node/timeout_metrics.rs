@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use kvraft_consensus::Timeouts;
-use kvraft_observe::{Registry, report};
+use kvraft_core_api::Timeouts;
+use kvraft_host::observe::{Registry, report};
 
 pub fn report(registry: &Registry, configured: Duration, timeouts: Option<&Timeouts>) {
     let current = timeouts.map_or(configured, |timeouts| timeouts.election.start);

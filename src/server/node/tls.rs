@@ -4,11 +4,11 @@ use std::io;
 use std::rc::Rc;
 
 use kvraft_config::{Address, HostPort, NodeConfig, TlsMode};
-use kvraft_discovery::peer_connector::is_local;
+use kvraft_host::discovery::peer_connector::is_local;
+use kvraft_host::observe::origin_policy::OriginPolicy;
 use kvraft_net::tls::{
     Acceptor, ClientAuth, Credentials, Protocol, ServerTls, TlsError, TlsFiles, use_for_host,
 };
-use kvraft_observe::origin_policy::OriginPolicy;
 use kvraft_rpc::TransportError;
 
 /// Credentials of a node, and the acceptor of each port.

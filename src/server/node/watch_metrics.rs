@@ -1,7 +1,7 @@
 //! Metrics of watches, under kvraft's names and under etcd's, so that dashboards for etcd work.
 
 use kvraft_grpc::watch::HubStats;
-use kvraft_observe::{Registry, report};
+use kvraft_host::observe::{Registry, report};
 
 pub fn report(registry: &Registry, stats: &HubStats) {
     let watches = "Number of open watches.";

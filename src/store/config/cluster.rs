@@ -18,7 +18,7 @@ use super::{
     Storage, TimeoutMode, TlsSettings, Transport,
 };
 use crate::{MAX_NODES, Regions, RoundTrips};
-use kvraft_consensus::{Algorithm, FaultModel};
+use kvraft_core_api::{Algorithm, FaultModel};
 use kvraft_types::{ClusterId, NodeId};
 
 mod byzantine;

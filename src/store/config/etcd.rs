@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 pub use crate::layout::{CLIENT_SOCKET, PEER_SOCKET};
 use crate::quota::DEFAULT_BYTES;
 use crate::{ClusterConfig, ConfigError, RequestSettings, Transport, read_toml};
-use kvraft_advice::quote;
+use kvraft_text::advice::quote;
 use kvraft_types::NodeId;
 pub use version::{Version, minor_version};
 

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use kvraft_limits::Limits;
+use kvraft_types::limits::Limits;
 
 /// Written as the limits that are below their defaults: `calls=256,watches=256`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::cluster::version;
 use super::file::{ConfigError, read_toml};
 use super::{Address, MAX_NODES};
-use kvraft_consensus::Configuration;
+use kvraft_core_api::Configuration;
 use kvraft_types::NodeId;
 
 /// The contents of `members.toml`.

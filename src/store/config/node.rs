@@ -18,8 +18,8 @@ use super::storage::{Durability, KEEP_BYTES, Storage};
 use super::{
     Address, LogFormat, LoweredLimits, NodeSettings, NodeTls, RequestSettings, TimeoutMode,
 };
-use kvraft_consensus::Algorithm;
-use kvraft_limits::Limits;
+use kvraft_core_api::Algorithm;
+use kvraft_types::limits::Limits;
 use kvraft_types::{ClusterId, NodeId};
 
 /// The contents of `node.toml`.

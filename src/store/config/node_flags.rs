@@ -2,7 +2,7 @@
 
 use crate::gateway_errors::GatewayErrors;
 use crate::{LoweredLimits, NodeConfig, TimeoutMode};
-use kvraft_limits::Limits;
+use kvraft_types::limits::Limits;
 
 pub const TIMEOUTS_VARIABLE: &str = "KVRAFT_TIMEOUTS";
 pub const GATEWAY_ERRORS_VARIABLE: &str = "KVRAFT_GATEWAY_ERRORS";

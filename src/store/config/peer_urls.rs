@@ -1,6 +1,6 @@
 //! Peer URLs of a member, as etcd clients write them. They may contain host names.
 //!
-//! The log stores one string per member ([`Configuration`](kvraft_consensus::Configuration)). If an
+//! The log stores one string per member ([`Configuration`](kvraft_core_api::Configuration)). If an
 //! [`Address`] is equivalent to the URLs, the log stores the address: `tcp:10.0.0.1:2380` for
 //! `http://10.0.0.1:2380`. Otherwise it stores `urls:`, followed by the URLs separated by spaces.
 //! Version 0.1 can only read addresses, so the second form is accepted only from version 5 of the

@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use kvraft_consensus::Algorithm;
-use kvraft_limits::{LARGEST_REQUEST_BYTES, Limits};
+use kvraft_core_api::Algorithm;
+use kvraft_types::limits::{LARGEST_REQUEST_BYTES, Limits};
 
 /// Lowest values. Below them, a node would refuse the transaction with which it takes a lock.
 const MIN_OPERATIONS: usize = 3;

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use kvraft_limits::Limits;
 use kvraft_text::units::parse_positive_duration;
+use kvraft_types::limits::Limits;
 
 /// Old revisions that a cluster keeps when it compacts automatically, as etcd does. Written as
 /// `all`, as a number of revisions, as a time, or as both: `10000+5m`.

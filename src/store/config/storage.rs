@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::quota::Quota;
 use crate::retention::Retention;
-use kvraft_limits::Limits;
 use kvraft_text::impl_words;
+use kvraft_types::limits::Limits;
 
 /// Default of [`Storage::keep_bytes`].
 pub(super) const KEEP_BYTES: u64 = 64 << 20;

@@ -11,7 +11,7 @@ use crate::{
     Command, LeaseStatus, MachineSnapshot, Operation, OperationResult, Query, Restore,
     StateMachine, StateMachineOptions,
 };
-use kvraft_consensus::{
+use kvraft_core_api::{
     Capabilities, Configuration, Entry, FaultModel, Payload, SignedCommand, SnapshotMetadata,
 };
 use kvraft_types::{LeaseId, LogIndex, Revision, Term};

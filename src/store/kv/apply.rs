@@ -9,8 +9,8 @@ use super::{
     AlarmKind, Command, DecodeError, Operation, OperationResult, Outcome, Refusal, SessionId,
     SessionStamp, StateMachine, sweep_pace,
 };
-use kvraft_known_bugs::{AccessBug, Bug};
 use kvraft_types::LogIndex;
+use kvraft_types::known_bugs::{AccessBug, Bug};
 
 impl StateMachine {
     /// Applies the entry at `index`. This cannot fail, and depends only on the state and the bytes:

@@ -16,7 +16,7 @@ use bytes::Bytes;
 
 use super::version::{FIRST_VERSION, LATEST_VERSION};
 use super::{Command, Operation};
-use kvraft_consensus::FaultModel;
+use kvraft_core_api::FaultModel;
 
 /// Returns the commands that follow the configuration in a founder's log. They lead to
 /// `max_version`, or to the newest version if that is lower.

@@ -54,6 +54,7 @@ mod key_value_ref;
 pub mod limits;
 mod pending_deletions;
 mod prefix;
+pub mod protocol;
 mod query;
 mod restore;
 mod result_size;

@@ -8,7 +8,7 @@
 //! [`COMMAND_VERSION`](super::COMMAND_VERSION).
 
 use crate::version::LARGE_REQUESTS_VERSION;
-use kvraft_limits::{LARGEST_REQUEST_BYTES, Limits};
+use kvraft_types::limits::{LARGEST_REQUEST_BYTES, Limits};
 
 /// Default limit of a request: etcd's, 1.5 MiB. Up to version 7, it is the maximum size of an
 /// encoded command.

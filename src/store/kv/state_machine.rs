@@ -18,7 +18,7 @@ use super::version::{
     SESSION_EXPIRY_VERSION,
 };
 use super::{Answer, CancelCheck, Change, KeyValue, LeaseStatus, Query, Refusal, hash, sweep_pace};
-use kvraft_known_bugs::EnabledBug;
+use kvraft_types::known_bugs::EnabledBug;
 use kvraft_types::{LeaseId, LogIndex, NodeId, Revision};
 
 /// Replicated state. A clone costs O(1), so a snapshot does not block writes.
@@ -51,7 +51,7 @@ pub struct StateMachineOptions {
     pub fixed_version: u16,
     /// Limits of sessions. All replicas of a cluster must agree on them.
     pub sessions: SessionLimits,
-    /// Known bugs that the simulator enables. See [`kvraft_known_bugs`].
+    /// Known bugs that the simulator enables. See [`kvraft_types::known_bugs`].
     pub bugs: EnabledBug,
     /// Number of this replica, for a bug that makes replicas differ. Nothing else may use it.
     pub replica: u64,

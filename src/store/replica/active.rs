@@ -22,8 +22,8 @@ use super::snapshot_install::Installer;
 use super::snapshots::Snapshots;
 use super::upgrade::Upgrade;
 use super::{Event, Fatal, Observation, Output, PeerMessage, RepairVerdict};
-use kvraft_consensus::{Config, Consensus, Input, PersistedState, ToBytes};
-use kvraft_protocol::Response;
+use kvraft_core_api::{Config, Consensus, CoreMessage, Input, PersistedState, ToBytes};
+use kvraft_kv::protocol::Response;
 use kvraft_storage::{Disk, LogError, Recovered, SegmentLog, next_known_term};
 use kvraft_types::{Instant, LogIndex, NodeId, RequestId, Term};
 
@@ -279,11 +279,11 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
             router.membership.heard(cx.now, from, contact_timeout(cx));
         }
         match message {
-            PeerMessage::Consensus(message) => match C::log_bytes(&message) {
+            PeerMessage::Consensus(message) => match message.log_bytes() {
                 // The leader repeats the message until there is room.
                 bytes @ 1.. if !cx.ask_for_room(bytes) => cx.counters.dropped_for_space += 1,
                 _ => {
-                    if C::is_planned_change(&message) {
+                    if message.is_planned_change() {
                         router.forwards.note_planned_change(cx);
                     }
                     self.step(Input::Receive { from, message })

@@ -21,12 +21,12 @@ use std::time::Duration;
 
 use super::Output;
 use super::context::Context;
-use kvraft_consensus::{Configuration, Consensus, Entry, Input, MembershipChange, Refusal};
+use kvraft_core_api::{Configuration, Consensus, Entry, Input, MembershipChange, Refusal};
 use kvraft_kv::Operation;
-use kvraft_kv::version::CLUSTER_INFO_VERSION;
-use kvraft_protocol::{
+use kvraft_kv::protocol::{
     AdminRequest, AdminResult, MemberResult, RefusalReason, Response, new_voter, unsupported,
 };
+use kvraft_kv::version::CLUSTER_INFO_VERSION;
 use kvraft_types::{Instant, LogIndex, NodeId, RequestId, Term};
 
 /// Maximum number of admin requests in progress.

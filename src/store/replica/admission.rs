@@ -5,11 +5,11 @@ use super::context::{Context, busy, invalid};
 use super::pending::{Origin, PendingRequest};
 use super::quota::QuotaGuard;
 use kvraft_config::PeerUrls;
-use kvraft_consensus::Consensus;
+use kvraft_core_api::Consensus;
 use kvraft_kv::limits::RequestLimits;
+use kvraft_kv::protocol::{MemberRequest, RefusalReason, Request, Response, unsupported};
 use kvraft_kv::version::{CLUSTER_INFO_VERSION, MEMBER_URLS_VERSION};
 use kvraft_kv::{Operation, Query};
-use kvraft_protocol::{MemberRequest, RefusalReason, Request, Response, unsupported};
 
 /// Checks a request, and notes the lease that it revokes. `is_disk_full` tells a full disk from a
 /// log that is being extended.

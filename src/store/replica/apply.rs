@@ -24,7 +24,7 @@ use std::time::Duration;
 use super::Fatal;
 use super::context::Context;
 use super::latency_samples::MAX_SAMPLES;
-use kvraft_consensus::{Consensus, Entry};
+use kvraft_core_api::{Consensus, Entry};
 use kvraft_kv::AppliedState;
 use kvraft_types::{Instant, LogIndex};
 

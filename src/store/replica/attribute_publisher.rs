@@ -15,10 +15,10 @@ use std::time::Duration;
 
 use super::context::Context;
 use super::pending::{Origin, PendingRequest};
-use kvraft_consensus::Consensus;
+use kvraft_core_api::Consensus;
+use kvraft_kv::protocol::Request;
 use kvraft_kv::version::CLUSTER_INFO_VERSION;
 use kvraft_kv::{Announcement, Operation};
-use kvraft_protocol::Request;
 use kvraft_types::Instant;
 
 /// Number of heartbeats between two identical announcements, and the timeout of each.

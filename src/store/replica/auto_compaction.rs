@@ -36,10 +36,10 @@ use crate::context::Context;
 use crate::pending::{Origin, PendingRequest};
 use crate::sweeper::Sweeper;
 use kvraft_config::retention::{Retention, max_history_bytes};
-use kvraft_consensus::Consensus;
+use kvraft_core_api::Consensus;
+use kvraft_kv::protocol::Request;
 use kvraft_kv::version::HISTORY_VERSION;
 use kvraft_kv::{Operation, Usage};
-use kvraft_protocol::Request;
 use kvraft_types::{Instant, Revision};
 
 /// Number of revisions recorded within the time of a retention by time.

@@ -22,10 +22,10 @@
 use bytes::Bytes;
 
 use super::pending::{PendingRequest, Stage};
-use kvraft_consensus::SignedCommand;
+use kvraft_core_api::SignedCommand;
 use kvraft_kv::auth::Envelope;
+use kvraft_kv::protocol::{RefusalReason, Response, unsupported};
 use kvraft_kv::{Command, Operation};
-use kvraft_protocol::{RefusalReason, Response, unsupported};
 
 const UNSIGNED: &str = "the write is not signed with the key of its session, which a \
                         Byzantine-fault-tolerant cluster requires: use a newer client";

@@ -17,7 +17,7 @@
 
 use crate::Options;
 use crate::context::Context;
-use kvraft_consensus::{Consensus, Entry};
+use kvraft_core_api::{Consensus, Entry};
 use kvraft_kv::AppliedState;
 
 /// Number of keys of deleted ranges whose bookkeeping is done in the clone in one turn.

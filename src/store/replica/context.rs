@@ -10,10 +10,10 @@ use crate::recent_responses::RecentResponses;
 use crate::snapshot_notice::Notices;
 use crate::status::Counters;
 use crate::{Fatal, Options, Output, PeerMessage};
-use kvraft_consensus::{Capabilities, Configuration, Consensus, Input, Proposal};
+use kvraft_core_api::{Capabilities, Configuration, Consensus, Input, Proposal};
+use kvraft_kv::protocol::{RefusalReason, Request, Response};
 use kvraft_kv::{AppliedState, Operation, StateMachineOptions};
-use kvraft_limits::Limits;
-use kvraft_protocol::{RefusalReason, Request, Response};
+use kvraft_types::limits::Limits;
 use kvraft_types::{Instant, LogIndex, NodeId, RequestId, Term};
 
 pub struct Context<C: Consensus> {

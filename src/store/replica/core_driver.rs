@@ -7,8 +7,8 @@ use crate::PeerMessage;
 use crate::byzantine::check_command;
 use crate::context::{Context, invalid};
 use crate::recorder::Recorder;
-use kvraft_consensus::{Consensus, Effect, Input, Signer};
-use kvraft_protocol::unsupported;
+use kvraft_core_api::{Consensus, Effect, Input, Signer};
+use kvraft_kv::protocol::unsupported;
 use kvraft_types::{Instant, NodeId, WriteId};
 
 pub struct CoreDriver<C: Consensus> {
@@ -106,6 +106,8 @@ impl<C: Consensus> CoreDriver<C> {
 
 fn publish_view<C: Consensus>(cx: &mut Context<C>, core: &C) {
     cx.leader = core.leader();
-    cx.proposal_target = core.proposal_target();
+    // Without a stable leader, each member passes its own clients' writes to its own core.
+    let has_stable_leader = C::FAULT_MODEL.capabilities().stable_leader;
+    cx.proposal_target = if has_stable_leader { cx.leader } else { Some(cx.id) };
     cx.term = core.checkpoint().term;
 }

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 
+use kvraft_kv::protocol::Response;
 use kvraft_kv::{Answer, Outcome};
-use kvraft_protocol::Response;
 
 /// Number of revisions that the liar adds.
 const FEIGNED_REVISIONS: u64 = 1_000;

@@ -28,7 +28,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::context::Context;
 use super::{Fatal, PeerMessage};
-use kvraft_consensus::{Consensus, FaultModel};
+use kvraft_core_api::{Consensus, FaultModel};
 use kvraft_types::{LogIndex, NodeId};
 
 /// Number of hashes kept for each replica, including this one.

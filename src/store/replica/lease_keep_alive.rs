@@ -23,9 +23,9 @@ use std::time::Duration;
 use super::context::Context;
 use super::lessor::Lessor;
 use super::pending::Stage;
-use kvraft_consensus::Consensus;
+use kvraft_core_api::Consensus;
+use kvraft_kv::protocol::{LeaseRequest, Request, Response};
 use kvraft_kv::{Answer, LeaseStatus, Refusal};
-use kvraft_protocol::{LeaseRequest, Request, Response};
 use kvraft_types::{LeaseId, RequestId};
 
 /// Number of requests waiting for one lease from which on expired requests are removed.

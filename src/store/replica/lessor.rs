@@ -64,11 +64,11 @@ use bytes::Bytes;
 use super::context::Context;
 use super::lease_deadlines::LeaseDeadlines;
 use super::pending::{Origin, PendingRequest};
-use kvraft_consensus::{Consensus, Input};
-use kvraft_known_bugs::StoreBug;
+use kvraft_core_api::{Consensus, Input};
 use kvraft_kv::limits::RequestLimits;
+use kvraft_kv::protocol::Request;
 use kvraft_kv::{AlarmKind, LeaseCheckpoint, Operation, OperationResult, Outcome};
-use kvraft_protocol::Request;
+use kvraft_types::known_bugs::StoreBug;
 use kvraft_types::{Instant, LeaseId, LogIndex, RequestId, Term};
 
 /// Number of leases that may end at once, and the pause before the next ones.

@@ -41,6 +41,7 @@ pub mod deception;
 pub mod divergence;
 pub mod forward;
 mod forward_filter;
+pub mod hosts;
 mod latency_samples;
 pub mod lease_deadlines;
 pub mod lease_keep_alive;
@@ -54,6 +55,7 @@ pub mod pending;
 mod quorum_guard;
 pub mod quota;
 mod recent_responses;
+pub mod record;
 mod recorder;
 pub mod repair;
 mod repair_decision;
@@ -83,14 +85,16 @@ pub use recorder::Recorder;
 pub use snapshot_notice::{Replacement, SnapshotNotice};
 pub use status::*;
 
+use std::collections::BTreeMap;
+
 use active::ActiveReplica;
 use context::Context;
-use kvraft_consensus::speed::Speed;
-use kvraft_consensus::{Configuration, Consensus, GroupCommit, Signer, Timeouts};
+use kvraft_core_api::speed::Speed;
+use kvraft_core_api::{Configuration, Consensus, GroupCommit, Signer, Timeouts};
 use kvraft_kv::StateMachine;
-use kvraft_limits::Limits;
 use kvraft_storage::lost_end::{self, OpenedLog};
 use kvraft_storage::{Disk, Identity, LogError, Recovered, SegmentLog, snapshot_repair};
+use kvraft_types::limits::Limits;
 use kvraft_types::{Instant, LeaseId, LogIndex, NodeId, Revision, Term};
 use repair::RepairingReplica;
 
@@ -443,9 +447,9 @@ impl<C: Consensus, D: Disk> Replica<C, D> {
         self.running().and_then(|running| running.core().speed(running.cx.now))
     }
 
-    /// See [`Consensus::missed_turns`].
-    pub fn missed_turns(&self, member: NodeId) -> u64 {
-        self.running().map_or(0, |running| running.core().missed_turns(member))
+    /// Returns the number of turns that each member has missed, if the members propose in turn.
+    pub fn missed_turns(&self) -> BTreeMap<NodeId, u64> {
+        self.running().map(|running| running.core().status().missed_turns).unwrap_or_default()
     }
 
     /// True if clients may be served from the local state of the replica.

@@ -4,7 +4,7 @@
 //! the state from which the log is [written again](kvraft_storage::rewrite).
 
 use super::{Replica, ReplicaPhase};
-use kvraft_consensus::Consensus;
+use kvraft_core_api::Consensus;
 use kvraft_storage::{Disk, LogError, SegmentLog, snapshot_repair};
 
 /// Returns the log of `replica`, unless a failed repair has dropped it.

@@ -46,12 +46,12 @@ use crate::context::{Context, invalid};
 use crate::pending::Stage;
 use crate::quorum_guard::roster;
 use kvraft_config::PeerUrls;
-use kvraft_consensus::roster::{Absence, Member, MemberRole, Roster};
-use kvraft_consensus::{
+use kvraft_core_api::roster::{Absence, Member, MemberRole, Roster};
+use kvraft_core_api::{
     Configuration, Consensus, FaultModel, Input, MembershipChange, Refusal, Status,
 };
 use kvraft_kv::cluster_info::ClusterInfo;
-use kvraft_protocol::{MemberRefusal, MemberRequest, MemberResult, Request, Response};
+use kvraft_kv::protocol::{MemberRefusal, MemberRequest, MemberResult, Request, Response};
 use kvraft_types::{Instant, NodeId, RequestId};
 
 /// Time for which members must have been reachable before another one is added, as in etcd.

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use kvraft_consensus::{Configuration, Entry, SnapshotChunk};
-use kvraft_protocol::{AdminRequest, AdminResult, Request, Response};
+use kvraft_core_api::{Configuration, Entry, SnapshotChunk};
+use kvraft_kv::protocol::{AdminRequest, AdminResult, Request, Response};
 use kvraft_storage::LogError;
 use kvraft_types::{LogIndex, NodeId, RequestId, Term, TraceContext};
 

@@ -6,7 +6,7 @@
 //! replica records each change as it happens, and the checker collects the changes. Nodes do not
 //! observe their replicas, which then record nothing.
 
-use kvraft_consensus::{Consensus, Payload, Persist};
+use kvraft_core_api::{Consensus, Payload, Persist};
 use kvraft_kv::Outcome;
 use kvraft_types::{LogIndex, Term, WriteId};
 

@@ -3,12 +3,12 @@
 use crate::latency_samples::Stopwatch;
 use kvraft_config::quota::Quota;
 use kvraft_config::retention::Retention;
-use kvraft_consensus::Config;
-use kvraft_known_bugs::EnabledBug;
+use kvraft_core_api::Config;
 use kvraft_kv::{Announcement, StateMachine, StateMachineOptions};
-use kvraft_limits::Limits;
 use kvraft_storage::LogOptions;
 use kvraft_types::ClusterId;
+use kvraft_types::known_bugs::EnabledBug;
+use kvraft_types::limits::Limits;
 
 /// Settings that a replica gets at its start.
 #[derive(Clone, Debug)]

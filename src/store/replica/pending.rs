@@ -24,7 +24,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 pub use crate::forward_filter::ForwardFilter;
-use kvraft_protocol::{LeaseRequest, Request, Response};
+use kvraft_kv::protocol::{LeaseRequest, Request, Response};
 use kvraft_types::{Instant, LeaseId, LogIndex, NodeId, Random, RequestId, Term, TraceContext};
 use unapplied::Unapplied;
 pub(crate) use unapplied::stamp_and_caller;
@@ -287,7 +287,7 @@ impl PendingRequest {
 
     /// Returns the correct response to a request whose deadline has passed.
     pub fn timed_out(&self) -> Response {
-        use kvraft_protocol::RefusalReason::{NoLeader, TimedOut};
+        use kvraft_kv::protocol::RefusalReason::{NoLeader, TimedOut};
         let refused = |why, message: &str| Response::Refused { why, message: message.into() };
         let write = self.request.is_write();
         let keeps_alive =

@@ -2,7 +2,7 @@
 //!
 //! # The problem
 //! The core begins any valid change, and a configuration holds as soon as it is in the log. If too
-//! few of the new voters [count](kvraft_consensus::roster), nothing is committed any more, not even
+//! few of the new voters [count](kvraft_core_api::roster), nothing is committed any more, not even
 //! a change that would undo this one.
 //!
 //! # The rule
@@ -20,9 +20,9 @@
 use std::time::Duration;
 
 use crate::context::Context;
-use kvraft_consensus::roster::{Absence, Change, Member, Roster};
-use kvraft_consensus::{Consensus, Input, MembershipChange, Status};
-use kvraft_known_bugs::{Bug, EnabledBug, RepairBug};
+use kvraft_core_api::roster::{Absence, Change, Member, Roster};
+use kvraft_core_api::{Consensus, Input, MembershipChange, Status};
+use kvraft_types::known_bugs::{Bug, EnabledBug, RepairBug};
 use kvraft_types::{Instant, RequestId};
 
 /// Time after its last message during which a member counts as reachable. The longer of the

@@ -36,10 +36,10 @@ use std::time::Duration;
 use crate::auto_compaction::{Pressure, can_free_history};
 use crate::context::{Context, busy};
 use kvraft_config::quota::Quota;
-use kvraft_consensus::Consensus;
+use kvraft_core_api::Consensus;
+use kvraft_kv::protocol::{RefusalReason, Response};
 use kvraft_kv::version::CLUSTER_INFO_VERSION;
 use kvraft_kv::{Alarm, AlarmKind, AlarmUpdate, Operation, Refusal, Usage};
-use kvraft_protocol::{RefusalReason, Response};
 use kvraft_types::Instant;
 
 /// Time after which a proposed alarm that has not been applied counts as lost.

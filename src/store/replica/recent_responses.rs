@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 
-use kvraft_limits::Limits;
-use kvraft_protocol::Response;
+use kvraft_kv::protocol::Response;
+use kvraft_types::limits::Limits;
 use kvraft_types::{NodeId, RequestId};
 
 #[derive(Debug, Default)]

@@ -1,6 +1,6 @@
 //! Records the inputs of a consensus core, so that a run can be replayed.
 
-use kvraft_consensus::{Consensus, Effect, Input};
+use kvraft_core_api::{Consensus, Effect, Input};
 use kvraft_types::Instant;
 
 /// Observer of every step of a core. Its methods must not block.

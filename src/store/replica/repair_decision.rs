@@ -32,7 +32,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use super::RepairVerdict;
-use kvraft_consensus::{Entry, Payload};
+use kvraft_core_api::{Entry, Payload};
 use kvraft_types::{LogIndex, NodeId, Term};
 
 /// Answers of the members about each requested entry.

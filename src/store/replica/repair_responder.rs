@@ -8,7 +8,7 @@
 use std::collections::VecDeque;
 
 use super::{Output, PeerMessage, RepairVerdict};
-use kvraft_consensus::{Config, Entry, SnapshotChunk};
+use kvraft_core_api::{Config, Entry, SnapshotChunk};
 use kvraft_storage::{Disk, SegmentLog};
 use kvraft_types::{LogIndex, NodeId, Term};
 

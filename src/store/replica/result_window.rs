@@ -14,11 +14,11 @@ use std::collections::BTreeMap;
 
 use crate::context::{Context, busy};
 use crate::pending::Stage;
-use kvraft_consensus::Consensus;
+use kvraft_core_api::Consensus;
 use kvraft_kv::limits::RequestLimits;
-use kvraft_limits::max_wait;
-use kvraft_protocol::{Request, Response};
+use kvraft_kv::protocol::{Request, Response};
 use kvraft_types::RequestId;
+use kvraft_types::limits::max_wait;
 
 /// A result is small if this many of them fit into the window.
 const SMALL_RESULTS: usize = 4096;

@@ -16,14 +16,14 @@ use super::quorum_guard::{Objection, QuorumGuard};
 use super::quota::QuotaGuard;
 use super::result_window::ResultWindow;
 use super::start_barrier::StartBarrier;
-use kvraft_consensus::{Consensus, Entry, Input, Payload, Proposal, Refusal};
-use kvraft_known_bugs::AccessBug;
+use kvraft_core_api::{Consensus, Entry, Input, Payload, Proposal, Refusal};
 use kvraft_kv::AppliedState;
 use kvraft_kv::auth::{EntryResult, Envelope};
-use kvraft_protocol::{
+use kvraft_kv::protocol::{
     Consistency, MemberRefusal, MemberRequest, MemberResult, RefusalReason, Request, Response,
     explain_missing_quorum,
 };
+use kvraft_types::known_bugs::AccessBug;
 use kvraft_types::{LogIndex, NodeId, RequestId, Term};
 
 /// Passes each request, and each answer of the core, to the part that handles it.

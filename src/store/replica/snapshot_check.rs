@@ -17,9 +17,9 @@ use std::time::Duration;
 
 use crate::context::Context;
 use crate::snapshot_notice::{Replacement, SnapshotNotice};
-use kvraft_consensus::Consensus;
-use kvraft_known_bugs::RepairBug;
+use kvraft_core_api::Consensus;
 use kvraft_storage::{Disk, SegmentLog, snapshot_repair};
+use kvraft_types::known_bugs::RepairBug;
 use kvraft_types::{Instant, LogIndex};
 
 /// Time between the checks of two pieces, each of 1 MiB.

@@ -19,7 +19,7 @@
 //! with another one.
 
 use super::PeerMessage;
-use kvraft_consensus::{SnapshotChunk, SnapshotTransfer};
+use kvraft_core_api::{SnapshotChunk, SnapshotTransfer};
 use kvraft_types::{LogIndex, NodeId, Term};
 
 /// State of the transfer.

@@ -29,7 +29,7 @@ use bytes::Bytes;
 
 use super::Fatal;
 use super::context::Context;
-use kvraft_consensus::{Consensus, SnapshotMetadata};
+use kvraft_core_api::{Consensus, SnapshotMetadata};
 use kvraft_kv::{AppliedState, Restore};
 use kvraft_storage::snapshot_format::snapshot_name;
 use kvraft_storage::{Disk, LogError, SegmentLog};

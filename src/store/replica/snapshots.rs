@@ -32,7 +32,7 @@
 //! The disk holds the newest snapshot, an older one while it is being sent, and part of the log
 //! before the newest snapshot. A follower that is slightly behind gets entries from this part,
 //! which is faster than sending the whole state. The core keeps
-//! [`keep_entries`](kvraft_consensus::Config::keep_entries) entries. But a number of entries does
+//! [`keep_entries`](kvraft_core_api::Config::keep_entries) entries. But a number of entries does
 //! not limit their size, and ten thousand large values fill a disk. So this replica tells its core
 //! to compact what exceeds [`keep_log_bytes`](super::Options::keep_log_bytes), or a quarter of the
 //! snapshot's size if that is larger. While a follower lacks entries that the snapshot covers, the
@@ -55,10 +55,10 @@ use std::time::Duration;
 
 use crate::common_snapshots::CommonSnapshots;
 use crate::context::Context;
-use kvraft_consensus::{Consensus, Entry, Input};
-use kvraft_known_bugs::Bug;
+use kvraft_core_api::{Consensus, Entry, Input};
 use kvraft_kv::{AppliedState, MachineSnapshot, StateMachine};
 use kvraft_storage::{Disk, SegmentLog};
+use kvraft_types::known_bugs::Bug;
 use kvraft_types::{Instant, LogIndex, Random};
 
 /// Delay before the next attempt after a failed snapshot. The usual cause is a full disk.

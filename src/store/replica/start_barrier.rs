@@ -13,8 +13,8 @@
 //! The local log cannot give that index: a follower may apply entries before they are on its disk.
 
 use super::context::Context;
-use kvraft_consensus::{Consensus, Input};
-use kvraft_known_bugs::HostBug;
+use kvraft_core_api::{Consensus, Input};
+use kvraft_types::known_bugs::HostBug;
 use kvraft_types::{LogIndex, RequestId};
 
 /// Progress of the first read.

@@ -2,7 +2,7 @@
 
 use super::Replica;
 use super::pending::Stage;
-use kvraft_consensus::{self as consensus, Consensus, Role};
+use kvraft_core_api::{self as consensus, Consensus, Role};
 use kvraft_storage::{DamagedEntry, Disk, LogStatus, TornTail};
 use kvraft_types::{LeaseId, LogIndex, NodeId, Revision, Term, TraceContext};
 

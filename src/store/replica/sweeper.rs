@@ -21,7 +21,7 @@
 use std::time::Duration;
 
 use crate::context::Context;
-use kvraft_consensus::Consensus;
+use kvraft_core_api::Consensus;
 use kvraft_kv::version::PACED_SWEEP_VERSION;
 use kvraft_kv::{AlarmKind, Operation};
 use kvraft_types::{Instant, LogIndex};

@@ -12,9 +12,9 @@ use super::apply::APPLY_TIME;
 use super::lessor::LOAD_BATCH;
 use super::*;
 use kvraft_consensus::raft::{Message, Raft};
-use kvraft_consensus::{Config, Configuration};
+use kvraft_core_api::{Config, Configuration};
+use kvraft_kv::protocol::{AdminRequest, LeaseRequest, Request, Response};
 use kvraft_kv::{Command, DeleteRangeRequest, Operation, PutRequest, RequestOp, Transaction};
-use kvraft_protocol::{AdminRequest, LeaseRequest, Request, Response};
 use kvraft_storage::MemoryDisk;
 use kvraft_types::{ClusterId, RequestId};
 

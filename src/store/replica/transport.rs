@@ -16,8 +16,8 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::PeerMessage;
-use kvraft_consensus::{Consensus, EntrySpan};
-use kvraft_protocol::Request;
+use kvraft_core_api::{Consensus, CoreMessage, EntrySpan};
+use kvraft_kv::protocol::Request;
 
 pub use address_book::{AddressBook, REMOVAL_GRACE, has_removed};
 
@@ -102,10 +102,10 @@ impl<C: Consensus> ResendFilter<C> {
     ) -> Option<PeerMessage<C::Message>> {
         self.0.drain(..self.0.len().saturating_sub(undelivered.min(MAX_RECORDS)));
         let record = if let PeerMessage::Consensus(inner) = &mut message
-            && let Some(span) = C::entry_span(inner)
+            && let Some(span) = inner.entry_span()
         {
             let (term, unsent) = self.unsent(span)?;
-            C::skip_entries(inner, unsent.start);
+            inner.skip_entries(unsent.start);
             Sent::Entries((term, unsent))
         } else if !may_be_repeated(&message) {
             Sent::Other
@@ -158,7 +158,7 @@ fn may_be_repeated<M>(message: &PeerMessage<M>) -> bool {
 mod tests {
     use super::*;
     use kvraft_consensus::raft::{Message, Raft};
-    use kvraft_consensus::{Entry, Payload, SnapshotChunk};
+    use kvraft_core_api::{Entry, Payload, SnapshotChunk};
     use kvraft_types::{LogIndex, Term};
 
     fn append(term: u64, indexes: std::ops::Range<u64>) -> PeerMessage<Message> {

@@ -26,7 +26,7 @@ use std::time::Duration;
 
 use super::PeerMessage;
 use super::context::Context;
-use kvraft_consensus::Consensus;
+use kvraft_core_api::Consensus;
 use kvraft_kv::Operation;
 use kvraft_types::{Instant, NodeId, Term};
 

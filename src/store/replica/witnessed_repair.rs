@@ -25,7 +25,7 @@
 use super::RepairVerdict;
 use super::repair::{FOUNDING, RepairingReplica};
 use super::repair_decision::RepairAction;
-use kvraft_consensus::{Consensus, Entry};
+use kvraft_core_api::{Consensus, Entry};
 use kvraft_storage::Disk;
 use kvraft_types::LogIndex;
 

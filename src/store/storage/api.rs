@@ -5,8 +5,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::Serialize;
 
-use kvraft_consensus::{Configuration, Entry, SnapshotChunk, SnapshotMetadata};
-use kvraft_known_bugs::EnabledBug;
+use kvraft_core_api::{Configuration, Entry, SnapshotChunk, SnapshotMetadata};
+use kvraft_types::known_bugs::EnabledBug;
 use kvraft_types::{LogIndex, NodeId, Term, WriteId};
 
 /// Options of the log.
@@ -23,7 +23,7 @@ pub struct LogOptions {
     /// Idle time after which the log proves its last group durable.
     pub idle_mark_after: Duration,
     /// Bugs to reintroduce, for the simulator only. See
-    /// [`kvraft_known_bugs`].
+    /// [`kvraft_types::known_bugs`].
     pub bugs: EnabledBug,
 }
 

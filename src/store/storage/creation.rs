@@ -12,8 +12,8 @@ use super::metadata::LogMetadata;
 use super::records::encode_opening_records;
 use super::required_end::END_FILE;
 use super::startup::{delete_temporary, list};
-use kvraft_codec as codec;
-use kvraft_consensus::Configuration;
+use crate::codec;
+use kvraft_core_api::Configuration;
 use kvraft_types::{LogIndex, Term};
 
 /// Creates a log; see [`SegmentLog::create`](super::SegmentLog::create). Without `initial`, the log

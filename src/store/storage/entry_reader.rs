@@ -36,8 +36,8 @@ use super::error::LogError;
 use super::format::{EntryKind, RECORD_HEADER_LEN, RecordHeader, RecordKind, Salt};
 use super::io_chain::LogIo;
 use super::metadata::{RecordPosition, ScanRange};
-use kvraft_codec as codec;
-use kvraft_consensus::{Entry, Payload};
+use crate::codec;
+use kvraft_core_api::{Entry, Payload};
 use kvraft_types::LogIndex;
 
 /// Minimum number of bytes read from the disk at a time.

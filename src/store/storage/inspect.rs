@@ -10,7 +10,7 @@
 
 use serde::Serialize;
 
-use kvraft_consensus::SnapshotMetadata;
+use kvraft_core_api::SnapshotMetadata;
 use kvraft_types::{LogIndex, Term};
 
 use super::api::{DamagedEntry, LogOptions, Recovered};

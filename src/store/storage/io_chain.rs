@@ -12,7 +12,7 @@ use super::disk::{Disk, Operation, OperationId};
 use super::segments::ActiveSegment;
 use super::snapshot_file::{BlockChecksums, SnapshotFile};
 use super::snapshot_format::SnapshotDecoder;
-use kvraft_consensus::SnapshotMetadata;
+use kvraft_core_api::SnapshotMetadata;
 use kvraft_types::{Instant, LogIndex, NodeId, WriteId};
 
 /// Delay before an operation that failed for lack of space is retried.

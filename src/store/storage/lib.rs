@@ -29,6 +29,7 @@
 
 mod api;
 mod background;
+pub mod codec;
 mod contents;
 mod creation;
 mod damage;

@@ -40,8 +40,8 @@ use super::recovery::{self, RecoveredLog};
 use super::snapshots::SnapshotFiles;
 use super::tail::Tail;
 use super::writer::LogWriter;
-use kvraft_consensus::{Configuration, Entry, Persist, SnapshotChunk, SnapshotMetadata, ToBytes};
-use kvraft_known_bugs::Bug;
+use kvraft_core_api::{Configuration, Entry, Persist, SnapshotChunk, SnapshotMetadata, ToBytes};
+use kvraft_types::known_bugs::Bug;
 use kvraft_types::{Instant, LogIndex, NodeId, Term};
 
 /// Maximum number of write durations kept until they are collected.

@@ -26,7 +26,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use kvraft_consensus::{Configuration, SnapshotMetadata};
+use kvraft_core_api::{Configuration, SnapshotMetadata};
 use kvraft_types::{LogIndex, Term};
 
 use super::api::DamagedEntry;

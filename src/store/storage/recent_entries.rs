@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use kvraft_consensus::Entry;
+use kvraft_core_api::Entry;
 use kvraft_types::LogIndex;
 
 /// Entries after the one that the owner's state covers.

@@ -2,14 +2,14 @@
 
 use bytes::{Bytes, BytesMut};
 
+use crate::codec;
 use crate::format::{
     EntryKind, GroupEncoder, HEADER_LEN, Identity, MARK_LEN, RecordKind, SEAL_LEN, Salt,
     SegmentHeader, Summary, record_len,
 };
 use crate::metadata::{LogMetadata, RecordPosition};
 use crate::segments::ActiveSegment;
-use kvraft_codec as codec;
-use kvraft_consensus::{Configuration, Entry, Payload, Persist, SnapshotMetadata, ToBytes};
+use kvraft_core_api::{Configuration, Entry, Payload, Persist, SnapshotMetadata, ToBytes};
 use kvraft_types::{LogIndex, Term, WriteId};
 
 /// One `Persist` that waits for its group.

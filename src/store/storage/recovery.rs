@@ -28,9 +28,9 @@ use super::snapshot_file::SnapshotFile;
 use super::startup::{delete_durably, delete_temporary, grow, list, sync_recovered};
 use super::torn_tail::{SegmentEnd, truncate_torn_tail_and_sync};
 use super::whole_segment::GROUP_BYTES;
-use kvraft_consensus::SnapshotMetadata;
-use kvraft_known_bugs::{Bug, RepairBug};
+use kvraft_core_api::SnapshotMetadata;
 use kvraft_types::LogIndex;
+use kvraft_types::known_bugs::{Bug, RepairBug};
 
 /// Recovered log.
 pub struct RecoveredLog {

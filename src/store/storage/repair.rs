@@ -35,8 +35,8 @@ use super::log::SegmentLog;
 use super::metadata::LogMetadata;
 use super::whole_segment::{GROUP_BYTES, WholeSegment};
 use super::{set_aside, snapshot_repair};
-use kvraft_consensus::{Entry, SnapshotMetadata};
-use kvraft_known_bugs::RepairBug;
+use kvraft_core_api::{Entry, SnapshotMetadata};
+use kvraft_types::known_bugs::RepairBug;
 use kvraft_types::{LogIndex, Term};
 
 impl<D: Disk> SegmentLog<D> {

@@ -6,8 +6,8 @@ use super::error::LogError;
 use super::format::{EntryKind, RecordKind};
 use super::metadata::{LogMetadata, RecordPosition};
 use super::segment_reader::Record;
-use kvraft_codec as codec;
-use kvraft_consensus::{Configuration, SnapshotMetadata};
+use crate::codec;
+use kvraft_core_api::{Configuration, SnapshotMetadata};
 
 /// Segment from which a record was read.
 #[derive(Clone, Copy)]

@@ -31,7 +31,7 @@ use super::recent_entries::memory_of;
 use super::required_end::LogEnd;
 use super::snapshot_format::{SnapshotEncoder, TAKING_FILE, snapshot_name};
 use super::whole_segment::{GROUP_BYTES, WholeSegment, create_afresh};
-use kvraft_consensus::{Entry, SnapshotMetadata};
+use kvraft_core_api::{Entry, SnapshotMetadata};
 use kvraft_types::{ClusterId, LogIndex, Term};
 
 /// State from which a rewritten log continues.

@@ -33,8 +33,8 @@ use super::snapshot_format::{TAKING_FILE, parse_snapshot_name, snapshot_name};
 use super::snapshots::READ_CHUNK;
 use super::startup::list;
 use super::whole_segment::{GROUP_BYTES, WholeSegment, create_afresh};
-use kvraft_codec::decode_configuration;
-use kvraft_consensus::{Configuration, SnapshotMetadata};
+use crate::codec::decode_configuration;
+use kvraft_core_api::{Configuration, SnapshotMetadata};
 use kvraft_types::{LogIndex, NodeId, Term};
 
 /// Term and index of an entry. The more advanced entry is the greater one.

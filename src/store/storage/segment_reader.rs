@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use kvraft_consensus::Entry;
+use kvraft_core_api::Entry;
 use kvraft_types::{LogIndex, Term};
 
 use super::disk::{Disk, Operation, Outcome};

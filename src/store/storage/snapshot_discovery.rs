@@ -12,7 +12,7 @@
 
 use std::collections::btree_map::{BTreeMap, Entry};
 
-use kvraft_consensus::SnapshotMetadata;
+use kvraft_core_api::SnapshotMetadata;
 use kvraft_types::LogIndex;
 
 use super::disk::{Disk, Operation, Outcome};

@@ -10,7 +10,7 @@ use std::ops::Range;
 use super::disk::{Disk, Operation};
 use super::error::LogError;
 use super::snapshot_format::{Item, MAX_PART, SnapshotDamage, SnapshotDecoder, snapshot_name};
-use kvraft_consensus::SnapshotMetadata;
+use kvraft_core_api::SnapshotMetadata;
 use kvraft_types::{ClusterId, LogIndex, Term};
 
 /// Number of bytes that one checksum covers. A snapshot of 1 GiB needs 256 KiB of checksums.

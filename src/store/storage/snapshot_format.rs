@@ -35,8 +35,8 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-use kvraft_codec as codec;
-use kvraft_consensus::SnapshotMetadata;
+use crate::codec;
+use kvraft_core_api::SnapshotMetadata;
 use kvraft_types::{ClusterId, LogIndex, Term};
 
 /// Format version that is written, and the only one that is supported.

@@ -22,7 +22,7 @@ use super::disk::Operation;
 use super::io_chain::{Purpose, Verification};
 use super::snapshot_file::BlockChecksums;
 use super::snapshot_format::{Item, RECEIVING_FILE, SnapshotDecoder};
-use kvraft_consensus::{SnapshotChunk, SnapshotMetadata};
+use kvraft_core_api::{SnapshotChunk, SnapshotMetadata};
 use kvraft_types::{ClusterId, LogIndex, Term};
 
 /// Snapshot that is being received.

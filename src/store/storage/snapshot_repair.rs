@@ -14,7 +14,7 @@
 use super::disk::Disk;
 use super::log::SegmentLog;
 pub use super::snapshot_file::UnusableSnapshot;
-use kvraft_consensus::{Entry, SnapshotMetadata};
+use kvraft_core_api::{Entry, SnapshotMetadata};
 use kvraft_types::LogIndex;
 
 /// Returns the damage of the snapshot of `index`, if any was found.

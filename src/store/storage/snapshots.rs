@@ -40,8 +40,8 @@ use super::snapshot_format::{
     SnapshotEncoder, SnapshotSalt, TAKING_FILE, decode_piece, decode_snapshot_header,
 };
 use super::snapshot_receiver::SnapshotReceiver;
-use kvraft_consensus::SnapshotMetadata;
-use kvraft_known_bugs::EnabledBug;
+use kvraft_core_api::SnapshotMetadata;
+use kvraft_types::known_bugs::EnabledBug;
 use kvraft_types::{ClusterId, LogIndex};
 use reads::CheckCursor;
 

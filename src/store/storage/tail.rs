@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use super::recent_entries::RecentEntries;
-use kvraft_consensus::{Entry, Persist, SnapshotMetadata};
+use kvraft_core_api::{Entry, Persist, SnapshotMetadata};
 use kvraft_types::{LogIndex, WriteId};
 
 pub struct Tail {
@@ -79,7 +79,7 @@ impl Tail {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kvraft_consensus::Payload;
+    use kvraft_core_api::Payload;
     use kvraft_types::Term;
 
     #[test]

@@ -9,7 +9,7 @@ use super::format::{
 };
 use super::metadata::LogMetadata;
 use super::records::{PendingWrite, encode, encode_opening};
-use kvraft_consensus::{Entry, Payload, SnapshotMetadata};
+use kvraft_core_api::{Entry, Payload, SnapshotMetadata};
 use kvraft_types::{LogIndex, Term};
 
 /// Size of a group in bytes, unless one entry is larger.

@@ -41,8 +41,8 @@ use super::io_chain::{IoChain, LogIo, Purpose, RETRY_AFTER};
 use super::records::{PendingWrite, encode, encode_opening, encode_seal, opening_len};
 use super::required_end::{EndMarker, LogEnd};
 use super::segments::{ActiveSegment, SegmentFile};
-use kvraft_consensus::SnapshotMetadata;
-use kvraft_known_bugs::Bug;
+use kvraft_core_api::SnapshotMetadata;
+use kvraft_types::known_bugs::Bug;
 use kvraft_types::{Instant, WriteId};
 
 /// Minimum number of groups of the current size for which zeros are written ahead. Larger groups

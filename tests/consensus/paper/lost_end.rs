@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use kvraft_consensus::raft::{HardState, Message, Raft};
-use kvraft_consensus::{Config, Consensus, Input, Role};
+use kvraft_consensus::raft::{HardState, Message, };
+use kvraft_consensus::{Config, Consensus, CoreHardState, Input, Role};
 use kvraft_types::{Instant, NodeId};
 
 use crate::paper::server::{Server, configuration, pre_vote, request_vote, voters};
@@ -84,7 +84,7 @@ impl Group {
 
     /// Leaves a server only its first entry, and lets it know that.
     fn lose_end(&mut self, id: u64) {
-        self.restart(id, 1, Raft::after_loss(&HardState::default()).unwrap());
+        self.restart(id, 1, HardState::default().after_loss());
     }
 
     fn is_recovering(&mut self, id: u64) -> bool {
@@ -108,7 +108,7 @@ fn a_server_that_has_lost_an_entry_elects_nobody_who_lacks_it() {
     group.lose_end(2);
     group.down = [1].into();
     group.run(3_000);
-    assert_eq!(group.leaders(), []);
+    assert_eq!(group.leaders(), [0; 0]);
 
     group.down.clear();
     group.run(3_000);
@@ -263,7 +263,7 @@ fn one_of_two_voters_recovers_even_with_the_longer_log() {
     let mut group = Group::new(2);
     group.down = [2].into();
     group.act(1, |leader| leader.propose("uncommitted"));
-    group.restart(1, 3, Raft::after_loss(&HardState::default()).unwrap());
+    group.restart(1, 3, HardState::default().after_loss());
     group.down.clear();
     group.run(3_000);
     assert_eq!(group.leaders(), [2]);
@@ -294,7 +294,7 @@ fn one_of_two_voters_asks_again_when_the_leader_has_become_a_candidate() {
     group.act(1, |leader| leader.propose("after its answer"));
     group.down = [2].into();
     group.run(3_000);
-    assert_eq!(group.leaders(), []);
+    assert_eq!(group.leaders(), [0; 0]);
 
     group.down.clear();
     group.loses_entries = false;

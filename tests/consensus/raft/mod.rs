@@ -10,9 +10,9 @@ mod unapplied_entries;
 use std::error::Error;
 
 use goldenscript::{Command, Context, Runner};
-use kvraft_known_bugs::Bug;
-use kvraft_stepper::Interpreter;
-pub use kvraft_stepper::log;
+use kvraft_learn::stepper::Interpreter;
+pub use kvraft_learn::stepper::log;
+use kvraft_types::known_bugs::Bug;
 
 /// Passes the lines of a script to the interpreter that `kvctl learn` uses.
 #[derive(Default)]

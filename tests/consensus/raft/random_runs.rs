@@ -8,8 +8,8 @@ use std::error::Error;
 
 use kvraft_consensus::raft::Raft;
 use kvraft_consensus::{Consensus, MembershipChange, Role, Status};
-use kvraft_known_bugs::{Bug, EnabledBug};
-use kvraft_stepper::{Group, Selection, Setup};
+use kvraft_learn::stepper::{Group, Selection, Setup};
+use kvraft_types::known_bugs::{Bug, EnabledBug};
 use kvraft_types::{LogIndex, NodeId, Random};
 
 const STEPS: u64 = 600;

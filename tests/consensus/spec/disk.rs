@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 
 use kvraft_consensus::raft::{HardState, Raft};
 use kvraft_consensus::{Entry, Persist, PersistedState, SnapshotMetadata};
-use kvraft_stepper::log::Log;
+use kvraft_learn::stepper::log::Log;
 use kvraft_types::{LogIndex, WriteId};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]

@@ -3,7 +3,7 @@
 //!
 //! `cargo test --release -p kvraft-consensus-tests spec::mutant -- --nocapture` prints the traces.
 
-use kvraft_known_bugs::{Bug, EnabledBug};
+use kvraft_types::known_bugs::{Bug, EnabledBug};
 
 use crate::spec::bounds::Bounds;
 use crate::spec::explore::explore;

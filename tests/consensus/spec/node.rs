@@ -19,8 +19,8 @@ use kvraft_consensus::{
     Config, Consensus, Effect, Entry, Input, MembershipChange, Proposal, Role, SnapshotChunk,
     SnapshotMetadata,
 };
-use kvraft_known_bugs::EnabledBug;
-use kvraft_record::panic_message;
+use kvraft_replica::record::panic_message;
+use kvraft_types::known_bugs::EnabledBug;
 use kvraft_types::{Instant, LogIndex, NodeId, RequestId, Term, WriteId};
 
 use crate::raft::log::Log;

@@ -1,7 +1,7 @@
 //! Formatting of traces.
 
 use kvraft_consensus::MembershipChange;
-use kvraft_printer::Printer;
+use kvraft_core_api::printer::Printer;
 
 use crate::spec::explore::Counterexample;
 use crate::spec::node::NodeFacts;
@@ -30,7 +30,7 @@ fn describe(space: &StateSpace, world: &World, action: Action) -> String {
     let node = |index: usize| format!("node {}", index + 1);
     let message = |at: usize| {
         let (from, to, message) = &**space.messages.get(world.messages[at]);
-        format!("{from} → {to}: {}", Printer::CORE.raft_message(message))
+        format!("{from} → {to}: {}", message.describe(Printer::CORE))
     };
     match action {
         Action::Deliver(at) => message(at),

@@ -1,7 +1,7 @@
 //! Regression tests for bugs that the fuzzer has found in the core.
 
 use kvraft_consensus::raft::{Message, Raft};
-use kvraft_consensus::{
+use kvraft_core_api::{
     Config, Configuration, Consensus, Effect, Input, PersistedState, Role, SnapshotMetadata,
 };
 use kvraft_types::{Instant, LogIndex, NodeId, Term};

@@ -5,19 +5,19 @@ use super::sources;
 
 /// Code that may name Raft, each file or directory with its reason.
 const ADAPTERS: &[(&str, &str)] = &[
-    ("src/server/peer/raft_messages.rs", "encodes its messages"),
-    ("src/server/peer/packed_messages.rs", "encodes its messages"),
-    ("src/lab/printer/", "describes its messages"),
+    ("src/server/node/peer/raft_messages.rs", "encodes its messages"),
+    ("src/server/node/peer/packed_messages.rs", "encodes its messages"),
+    ("src/consensus/core-api/printer/", "describes its messages"),
     ("src/lab/sim/raft/", "checks its properties"),
     ("src/learn/stepper/", "explains its steps, and checks its properties"),
-    ("src/base/known-bugs/", "lists its known bugs"),
+    ("src/base/types/known_bugs/", "lists its known bugs"),
     ("src/lab/sim/known_bug_search.rs", "lists its known bugs"),
-    ("src/lab/replay/core_choice.rs", "chooses the core"),
+    ("src/commands/kvctl/recording/core_choice.rs", "chooses the core"),
     ("src/server/node/core_choice.rs", "chooses the core"),
     ("src/server/node/core_choice/raft_liar.rs", "alters its messages"),
     ("src/lab/sim/core_choice.rs", "chooses the core"),
     ("src/cluster/supervisor/core_choice.rs", "chooses the core"),
-    ("src/cluster/etcd-member/status.rs", "reads the state of etcd's Raft"),
+    ("src/server/etcd-member/status.rs", "reads the state of etcd's Raft"),
 ];
 
 /// Files of tests that their names do not show to be tests.
@@ -58,7 +58,7 @@ fn only_adapters_name_raft() {
 #[test]
 fn raft_is_found_in_code_but_not_in_comments_strings_or_tests() {
     let names = |text: &str| !lines_naming_raft("src/server/node/run.rs", text).is_empty();
-    assert!(names("use kvraft_consensus::{raft as core, Role};"));
+    assert!(names("use kvraft_core_api::{raft as core, Role};"));
     assert!(names("fn f(_: kvraft_consensus::raft::Message) {}"));
     assert!(names("let replica = Replica::<Raft, _>::open();"));
     assert!(!names("pub mod raft; // Raft\nconst A: &str = \"raft::Raft\"; use kvraft_rpc::B;"));

@@ -93,7 +93,7 @@ fn modules_on_cycles(files: &[(String, String)]) -> Vec<String> {
 
 #[test]
 fn only_the_chapters_of_a_core_import_each_other() {
-    let exempt = ["src/consensus/raft/", "src/store/simplex/", "/tests", "/retries.rs"];
+    let exempt = ["src/consensus/raft/", "src/consensus/simplex/", "/tests", "/retries.rs"];
     let mut files = sources(&["src"]);
     files.retain(|(name, _)| !exempt.iter().any(|it| name.contains(it)));
     assert_eq!(modules_on_cycles(&files), [""; 0]);

@@ -14,13 +14,13 @@ const HIDDEN_PATHS: &[[&str; 2]] = &[["kvraft_config", "etcd"], ["kvraft_etcd_cl
 
 #[test]
 fn commands_cannot_ask_for_the_engine() {
-    for directory in ["src/cli", "src/kvctl"] {
+    for directory in ["src/commands/cli", "src/commands/kvctl"] {
         let manifest = fs::read_to_string(format!("{directory}/Cargo.toml")).unwrap();
         for name in HIDDEN_CRATES {
             assert!(!manifest.contains(name), "{directory} depends on {name}");
         }
     }
-    for (name, text) in sources(&["src/cli", "src/kvctl"]) {
+    for (name, text) in sources(&["src/commands/cli", "src/commands/kvctl"]) {
         for reference in references(&module_of(&name)[1..], &text) {
             let is_hidden = |path: &[&str; 2]| reference.path.iter().take(2).eq(path);
             let line = reference.line;

@@ -25,27 +25,27 @@ const GROUPS: &[&str] = &["api", "base", "cluster", "lab", "learn", "server", "s
 
 /// Code in which the same input always gives the same output.
 const DETERMINISTIC: &[&str] = &[
-    "src/base/known-bugs/",
+    "src/base/types/known_bugs/",
     "src/base/types/",
-    "src/checker/",
+    "src/lab/checker/",
     "src/consensus/",
     "src/api/chaos/",
     "src/api/health/",
-    "src/store/codec/",
+    "src/store/storage/codec/",
     "src/store/config/disk_fault",
     "src/store/config/user_name",
-    "src/store/hosts/",
+    "src/store/replica/hosts/",
     "src/store/kv/",
-    "src/store/limits/",
-    "src/store/protocol/",
-    "src/store/record/",
+    "src/base/types/limits/",
+    "src/store/kv/protocol/",
+    "src/store/replica/record/",
     "src/store/replica/",
     "src/store/storage/",
-    "src/lab/printer/",
+    "src/consensus/core-api/printer/",
     "src/lab/requests/",
-    "src/lab/scenario/",
+    "src/api/chaos/scenario/",
     "src/lab/sim/",
-    "src/store/simplex/",
+    "src/consensus/simplex/",
     "src/learn/course/",
     "src/learn/stepper/",
     "src/base/text/units",
@@ -55,11 +55,11 @@ const DETERMINISTIC: &[&str] = &[
 const USES_THE_SYSTEM: &[&str] = &[
     "src/store/storage/file_disk",
     "src/base/types/build.rs",
-    "src/consensus/build.rs",
+    "src/consensus/core-api/build.rs",
     "src/learn/course/build.rs",
     "src/learn/stepper/tests/replay.rs",
-    "src/store/simplex/build.rs",
-    "src/store/simplex/tests/",
+    "src/consensus/simplex/build.rs",
+    "src/consensus/simplex/tests/",
 ];
 
 /// Deterministic code that polls futures in an order that its seed decides. It may use these parts
@@ -123,9 +123,9 @@ fn the_core_is_deterministic() {
 
 /// Code that may enable a known bug.
 const ENABLES_BUGS: &[&str] = &[
-    "src/base/known-bugs",
+    "src/base/types/known_bugs",
     "src/lab/sim/",
-    "src/kvctl/sim/",
+    "src/commands/kvctl/sim/",
     "src/learn/stepper/",
     ONLY_WITH_MUSEUM,
 ];
@@ -140,7 +140,7 @@ const HONOUR_BUGS: &[&str] = &[
     "src/store/storage/",
     "src/store/replica/",
     "src/store/kv/",
-    "src/store/simplex/",
+    "src/consensus/simplex/",
 ];
 
 #[test]

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use kvraft_kv::protocol::{AdminRequest, AdminResult, Request};
 use kvraft_kv::{Command, Operation};
-use kvraft_protocol::{AdminRequest, AdminResult, Request};
 use kvraft_sim::schedule::SimFault;
 use kvraft_storage::LogStatus;
 use kvraft_types::NodeId;

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
+use kvraft_kv::protocol::{Consistency, RefusalReason, Request, Response};
 use kvraft_kv::{
     Answer, Command, Operation, OperationResult, Outcome, Query, SessionId, SessionStamp,
 };
-use kvraft_protocol::{Consistency, RefusalReason, Request, Response};
 use kvraft_types::{LogIndex, NodeId, Random, RequestId, Revision};
 
 pub const TIMEOUT: Duration = Duration::from_millis(400);

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use kvraft_consensus::Role;
+use kvraft_core_api::Role;
 use kvraft_kv::Outcome;
-use kvraft_protocol::Response;
+use kvraft_kv::protocol::Response;
 use kvraft_replica::{Event, Replica};
 use kvraft_sim::schedule::{SimFault, Target};
 use kvraft_types::{NodeId, Revision, Term};

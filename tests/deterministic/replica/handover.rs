@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use kvraft_chaos::link::Policy;
-use kvraft_consensus::Consensus;
-use kvraft_protocol::{AdminRequest, AdminResult, Response};
+use kvraft_core_api::Consensus;
+use kvraft_kv::protocol::{AdminRequest, AdminResult, Response};
 use kvraft_replica::Event;
 use kvraft_sim::schedule::{SimFault, Target};
 use kvraft_types::NodeId;

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use crate::replica::clients::TIMEOUT;
 use crate::replica::world::{FOREVER, MILLI, TestResult, World};
+use kvraft_kv::protocol::{AdminRequest, LeaseRequest, Request, Response};
 use kvraft_kv::{Answer, Command, Operation, PutRequest, RequestOp, Transaction};
-use kvraft_protocol::{AdminRequest, LeaseRequest, Request, Response};
 use kvraft_sim::schedule::{SimFault, Target};
 use kvraft_types::{LeaseId, NodeId};
 

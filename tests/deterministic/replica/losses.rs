@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kvraft_chaos::link::Policy;
 use kvraft_consensus::raft::Message;
-use kvraft_protocol::{Request, Response};
+use kvraft_kv::protocol::{Request, Response};
 use kvraft_replica::{Event, PeerMessage};
 use kvraft_types::NodeId;
 

@@ -22,7 +22,7 @@ mod snapshot_damage;
 mod stories;
 mod world;
 
-use kvraft_protocol::{AdminResult, RefusalReason, Response};
+use kvraft_kv::protocol::{AdminResult, RefusalReason, Response};
 use kvraft_sim::CoverageEvent;
 use kvraft_sim::schedule::{SimFault, Target};
 use kvraft_types::NodeId;

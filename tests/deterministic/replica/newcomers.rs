@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use kvraft_known_bugs::{EnabledBug, PeerBug};
-use kvraft_protocol::{AdminRequest, AdminResult, Response};
+use kvraft_kv::protocol::{AdminRequest, AdminResult, Response};
 use kvraft_sim::schedule::{OperatorRequest, SimFault, Target};
 use kvraft_types::NodeId;
+use kvraft_types::known_bugs::{EnabledBug, PeerBug};
 
 use crate::replica::world::{FOREVER, MILLI, TestResult, World};
 use crate::replica::{clients, repair};
@@ -95,7 +95,7 @@ fn a_node_answers_a_leader_that_an_uncommitted_entry_of_its_log_removes() -> Tes
     operate(&mut world, OperatorRequest::AddLearner)?;
     let (old, new) = (world.leader()?, NodeId(4));
     let isolation = isolate(&mut world, old)?;
-    let changes = vec![kvraft_consensus::MembershipChange::Remove { node: new }];
+    let changes = vec![kvraft_core_api::MembershipChange::Remove { node: new }];
     world.order(old, AdminRequest::ChangeMembership { changes })?;
     world.idle(6 * SECOND)?;
     assert!(!world.status(old).unwrap().consensus.configuration.members().contains(&new));

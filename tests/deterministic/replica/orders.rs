@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
-use kvraft_consensus::MembershipChange::{AddLearner, Demote, Promote, Remove};
-use kvraft_kv::{Command, Operation};
-use kvraft_protocol::{
+use kvraft_core_api::MembershipChange::{AddLearner, Demote, Promote, Remove};
+use kvraft_kv::protocol::{
     AdminRequest, AdminResult, LeaseRequest, MemberRequest, MemberResult, Request, Response,
 };
+use kvraft_kv::{Command, Operation};
 use kvraft_replica::Event;
 use kvraft_sim::schedule::{SimFault, Target};
 use kvraft_types::{LeaseId, NodeId};

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use kvraft_kv::protocol::{RefusalReason, Request, Response};
 use kvraft_kv::{Command, Operation, OperationResult, Outcome, PutRequest, RequestOp, Transaction};
-use kvraft_protocol::{RefusalReason, Request, Response};
 use kvraft_replica::Replica;
 use kvraft_sim::schedule::{SimFault, Target};
 use kvraft_types::{LogIndex, NodeId, Revision};

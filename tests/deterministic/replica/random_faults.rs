@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use kvraft_chaos::link::Policy;
-use kvraft_consensus::MembershipChange;
-use kvraft_protocol::AdminRequest;
+use kvraft_core_api::MembershipChange;
+use kvraft_kv::protocol::AdminRequest;
 use kvraft_sim::schedule::{SimFault, Target};
 use kvraft_types::NodeId;
 

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use kvraft_consensus::GroupCommit;
+use kvraft_core_api::GroupCommit;
 use kvraft_types::{LogIndex, NodeId};
 
 use crate::replica::world::{TestResult, World};

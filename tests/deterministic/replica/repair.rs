@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use kvraft_protocol::{AdminRequest, AdminResult, RefusalReason, Response};
+use kvraft_kv::protocol::{AdminRequest, AdminResult, RefusalReason, Response};
 use kvraft_replica::{Event, Output, PeerMessage, RepairVerdict};
 use kvraft_sim::node::CLUSTER;
 use kvraft_storage::{Identity, LogOptions, MemoryDisk, SegmentLog};

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use kvraft_chaos::link::Policy;
-use kvraft_consensus::{Consensus, Role, Timeouts};
-use kvraft_protocol::{AdminRequest, Response};
+use kvraft_core_api::{Consensus, Role, Timeouts};
+use kvraft_kv::protocol::{AdminRequest, Response};
 use kvraft_replica::Event;
 use kvraft_sim::schedule::{CrashLoss, SimFault, Target};
 use kvraft_types::{NodeId, Term};

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use kvraft_protocol::{AdminRequest, AdminResult};
+use kvraft_kv::protocol::{AdminRequest, AdminResult};
 use kvraft_storage::inspect::inspect;
 use kvraft_storage::memory_disk::replace_file;
 use kvraft_types::{LogIndex, NodeId};

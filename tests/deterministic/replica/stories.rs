@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use kvraft_consensus::{MembershipChange, Role};
-use kvraft_known_bugs::{Bug, EnabledBug};
+use kvraft_core_api::{MembershipChange, Role};
+use kvraft_kv::protocol::{AdminRequest, AdminResult, RefusalReason, Response};
 use kvraft_kv::version::LATEST_VERSION;
-use kvraft_protocol::{AdminRequest, AdminResult, RefusalReason, Response};
 use kvraft_replica::{Event, Replica};
+use kvraft_types::known_bugs::{Bug, EnabledBug};
 use kvraft_types::{LogIndex, NodeId};
 
 use crate::replica::clients;

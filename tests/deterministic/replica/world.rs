@@ -7,9 +7,8 @@ use std::time::Duration;
 use kvraft_chaos::link::Policy;
 use kvraft_config::retention::Retention;
 use kvraft_consensus::raft::{Message, Raft};
-use kvraft_known_bugs::EnabledBug;
+use kvraft_kv::protocol::{AdminRequest, AdminResult, Consistency, Request, Response};
 use kvraft_kv::{Answer, Query};
-use kvraft_protocol::{AdminRequest, AdminResult, Consistency, Request, Response};
 use kvraft_replica::{Counters, Event, Replica, ReplicaStatus};
 use kvraft_sim::node::Node;
 use kvraft_sim::schedule::{CrashLoss, SimFault};
@@ -17,6 +16,7 @@ use kvraft_sim::script::{Script, ScriptEvent};
 use kvraft_sim::simulation::Simulation;
 use kvraft_sim::{PropertyViolation, RunSettings, Schedule};
 use kvraft_storage::MemoryDisk;
+use kvraft_types::known_bugs::EnabledBug;
 use kvraft_types::{Instant, NodeId, Random, RequestId};
 
 use crate::replica::clients::{Clients, TIMEOUT};

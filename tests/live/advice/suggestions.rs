@@ -142,7 +142,7 @@ fn the_commands_in_the_source_code_parse() {
             add(format!("kvctl help {topic} {}", &found[2]));
         }
         // These comments quote mistakes.
-        if !file.starts_with("src/kvctl/command_line/") {
+        if !file.starts_with("src/commands/kvctl/command_line/") {
             let text = line_break.replace_all(&text, " ").replace("\\\"", "\"");
             for found in mentioned.captures_iter(&text) {
                 add(up_to_end(&variable.replace_all(&found[1], "$$value")).to_owned());

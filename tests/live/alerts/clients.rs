@@ -4,7 +4,7 @@ use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
 use kvraft_client::{Client, Options};
-use kvraft_observe::ProcessStats;
+use kvraft_host::observe::ProcessStats;
 use tokio::task::{spawn_blocking, spawn_local};
 
 use super::alert;

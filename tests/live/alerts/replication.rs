@@ -62,7 +62,7 @@ fn a_message_from_another_cluster_fires_an_alert() {
             Connection::open::<peer_capnp::peer::Client>(stream, Limits::default());
         let mut call = client.deliver_request();
         let route = (ClusterId(1), NodeId(2), NodeId(1));
-        kvraft_peer::write_batch::<Raft>(route, [].iter(), call.get().init_batch());
+        kvraft_node::peer::write_batch::<Raft>(route, [].iter(), call.get().init_batch());
         assert!(call.send().promise.await.is_err());
     });
     prometheus.wait_for_alerts(&[alert::MalformedPeer]);

@@ -12,7 +12,7 @@ use kvraft_chaos::{FaultSpec, Flap, Injection, LinkSelector, Links, NodeSelector
 use kvraft_client::{Client, Options};
 use kvraft_config::{Address, Transport};
 use kvraft_control::{ClusterStatus, NodeClient};
-use kvraft_protocol::Consistency;
+use kvraft_kv::protocol::Consistency;
 use kvraft_types::NodeId;
 
 use super::support::{Metrics, all, assert_fully_healed};

@@ -7,7 +7,7 @@ use kvraft::testing::Cluster;
 use kvraft_chaos::catalog::{Corruption, CrashLoop, Memory, SlowCpu};
 use kvraft_chaos::{FaultSpec, Injection, NodeFault, NodeSelector};
 use kvraft_control::State;
-use kvraft_process::Identity;
+use kvraft_host::process::Identity;
 use kvraft_types::NodeId;
 
 use super::support::{assert_fully_healed, node_fault, state};

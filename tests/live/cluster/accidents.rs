@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::PathBuf;
 
-use kvraft_process::Identity;
+use kvraft_host::process::Identity;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;

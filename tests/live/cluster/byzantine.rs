@@ -12,11 +12,11 @@ use kvraft_chaos::{FaultSpec, Links, NodeFault, NodeSelector};
 use kvraft_client::{Client, Consistency, Options, Query, RangeRequest};
 use kvraft_config::Address;
 use kvraft_consensus::raft::Raft;
-use kvraft_consensus::{Algorithm, Lie};
+use kvraft_control::evidence::keys::{PublicKeys, public_keys_file, secret_key_file};
+use kvraft_core_api::{Algorithm, Lie};
 use kvraft_etcd_client::pb;
-use kvraft_evidence::keys::{PublicKeys, public_keys_file, secret_key_file};
+use kvraft_kv::protocol::{Request, Response};
 use kvraft_kv::{Command, Operation, SessionId, SessionStamp};
-use kvraft_protocol::{Request, Response};
 use kvraft_rpc::{Connection, Limits, client_messages, connect};
 use kvraft_schema::{client_capnp, peer_capnp};
 use kvraft_types::{LogIndex, NodeId};
@@ -43,7 +43,7 @@ fn a_node_cannot_speak_as_another() {
         let (peer, _open) = open::<peer_capnp::peer::Client>(&status.nodes[0].peer).await;
         let deliver = async |from| {
             let (mut call, route) = (peer.deliver_request(), (status.cluster, from, target));
-            kvraft_peer::write_batch::<Raft>(route, [].iter(), call.get().init_batch());
+            kvraft_node::peer::write_batch::<Raft>(route, [].iter(), call.get().init_batch());
             call.send().promise.await.err().map(|error| error.to_string())
         };
         let answer = peer.challenge_request().send().promise.await.unwrap();

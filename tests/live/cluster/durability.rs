@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use kvraft::testing::Cluster;
 use kvraft_client::{Client, Options};
 use kvraft_config::{Address, Durability};
-use kvraft_protocol::Consistency;
+use kvraft_kv::protocol::Consistency;
 use kvraft_types::Random;
 
 use crate::support::library_cluster::start_cluster_with;

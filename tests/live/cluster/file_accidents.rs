@@ -6,7 +6,7 @@ use std::process::Command;
 use std::sync::Mutex;
 
 use kvraft_config::NodeConfig;
-use kvraft_process::{Identity, running};
+use kvraft_host::process::{Identity, running};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tokio::net::TcpSocket;

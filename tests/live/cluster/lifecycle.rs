@@ -97,7 +97,7 @@ fn a_panicking_test_cleans_up_its_cluster() {
     });
     assert!(panicked.join().is_err());
     let (directory, node) = receiver.recv_timeout(Duration::from_secs(1)).unwrap();
-    assert!(kvraft_process::running("kvnode", &node).unwrap().is_empty());
+    assert!(kvraft_host::process::running("kvnode", &node).unwrap().is_empty());
     assert!(leak_check::find_leaks(&directory).unwrap().is_clean());
     assert!(!directory.path().exists());
 }

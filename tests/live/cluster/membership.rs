@@ -9,7 +9,7 @@ use std::time::Duration;
 use kvraft::testing::{Cluster, TIMEOUT};
 use kvraft_client::{Client, ClientError, Options};
 use kvraft_control::{NodeStatus, State, SupervisorClient};
-use kvraft_protocol::Consistency;
+use kvraft_kv::protocol::Consistency;
 use kvraft_types::NodeId;
 use tokio::task::JoinHandle;
 

@@ -14,7 +14,7 @@ use kvraft_control::{
     Action, ClusterStatus, ControlError, Event, EventKind, MembershipIntent, NodeState, Retired,
     State, Stopped, SupervisorClient,
 };
-use kvraft_process::Identity;
+use kvraft_host::process::Identity;
 use kvraft_supervisor::leak_check;
 use kvraft_supervisor::state::{Retirement, StateFile};
 use kvraft_types::NodeId;
@@ -158,10 +158,10 @@ impl Supervisor {
 }
 
 pub(super) fn processes(directory: &ClusterDirectory) -> Vec<Identity> {
-    let mut found = kvraft_process::running("kvsupd", directory.path()).unwrap();
+    let mut found = kvraft_host::process::running("kvsupd", directory.path()).unwrap();
     for node in 1..=9 {
         let toml = directory.node(NodeId(node)).node_toml();
-        found.extend(kvraft_process::running("kvnode", &toml).unwrap());
+        found.extend(kvraft_host::process::running("kvnode", &toml).unwrap());
     }
     found
 }

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use kvraft_process::Identity;
+use kvraft_host::process::Identity;
 
 use crate::support::wait::wait_until;
 use crate::support::{Home, TestCluster};

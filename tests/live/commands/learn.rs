@@ -19,10 +19,10 @@ fn a_script_from_windows_is_read_and_cannot_steer_the_terminal() {
 #[test]
 fn the_manual_has_every_command_and_part() {
     let manual = include_str!("../../../docs/learn.md").replace("\\|", "|");
-    for (form, _) in kvraft_stepper::COMMANDS {
+    for (form, _) in kvraft_learn::stepper::COMMANDS {
         assert!(manual.contains(&format!("`{form}`")), "{form}");
     }
-    for name in kvraft_stepper::Part::all().map(kvraft_stepper::Part::name) {
+    for name in kvraft_learn::stepper::Part::all().map(kvraft_learn::stepper::Part::name) {
         assert!(manual.contains(&format!("`{name}`")), "{name}");
     }
 }

@@ -7,7 +7,7 @@ use std::sync::mpsc::channel;
 use bytes::Bytes;
 use kvraft_config::Durability;
 use kvraft_consensus::raft::HardState;
-use kvraft_consensus::{Configuration, Entry, Payload, Persist};
+use kvraft_core_api::{Configuration, Entry, Payload, Persist};
 use kvraft_storage::{FileDisk, Identity, LogEvent, LogOptions, SegmentLog};
 use kvraft_types::{ClusterId, Instant, LogIndex, NodeId, Term, WriteId};
 use serde_json::Value;

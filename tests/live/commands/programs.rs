@@ -5,7 +5,7 @@ use std::net::TcpListener;
 use std::os::unix::fs::symlink;
 use std::path::PathBuf;
 
-use kvraft_process::path_search::first_program;
+use kvraft_host::process::path_search::first_program;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
@@ -73,7 +73,7 @@ fn a_server_is_restarted_and_stopped_with_the_script_that_started_it() {
         let file = cluster.path().join(name).with_extension("pid");
         let pid = wait_for(|| fs::read_to_string(&file).unwrap_or_default().trim().parse());
         fs::remove_file(file).unwrap();
-        kvraft_process::Identity::of(pid).unwrap().unwrap()
+        kvraft_host::process::Identity::of(pid).unwrap().unwrap()
     };
     let up = "ops up --prometheus ./one --grafana ./two";
     cluster.in_directory(cluster.path()).ok(up);

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use kvraft::testing::Cluster;
 use kvraft_chaos::{FaultSpec, NodeSelector};
 use kvraft_consensus::raft::{Message, Raft};
-use kvraft_consensus::{Input, Payload};
-use kvraft_node_files::ring;
-use kvraft_record::{
+use kvraft_core_api::{Input, Payload};
+use kvraft_host::node_files::ring;
+use kvraft_replica::record::{
     Divergence, Ending, Header, Reader, Record, Replayed, begin_file, block, replay, write_record,
 };
 use kvraft_types::NodeId;

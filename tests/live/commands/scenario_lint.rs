@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use kvraft_scenario::{Source, read};
+use kvraft_chaos::scenario::{Source, read};
 
 fn files(folder: &str) -> Vec<PathBuf> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder);

@@ -6,7 +6,7 @@ use crate::support::etcd_client::watch_stream::{WatchStream, key, prefix};
 use crate::support::etcd_client::{self, Client, addresses, cluster};
 use crate::support::{Kind, TestCluster, block_on};
 use futures::stream::{self, StreamExt};
-use kvraft_observe::ProcessStats;
+use kvraft_host::observe::ProcessStats;
 use kvraft_schema::pb::etcdserverpb as pb;
 
 #[test]

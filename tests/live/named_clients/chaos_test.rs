@@ -6,7 +6,7 @@ use std::path::Path;
 use nix::sys::signal::Signal;
 
 use crate::support::{Background, Home, plain_directory, wait_until};
-use kvraft_process::Identity;
+use kvraft_host::process::Identity;
 
 const HEAD: &str = "name = 't'\nteaches = 't'\nnodes = 1\nlasts = '1m'\nclients = ['app']\n";
 

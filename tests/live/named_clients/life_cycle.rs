@@ -9,10 +9,10 @@ use nix::unistd::Pid;
 use super::{app_endpoints, last_fault, with_app};
 use crate::support::etcd_client::{Client, put};
 use crate::support::{Home, TestCluster, block_on, wait_until};
-use kvraft_process::Identity;
+use kvraft_host::process::Identity;
 
 fn relays(home: &Home) -> Vec<Identity> {
-    kvraft_process::running("kvsupd", &home.path().join("default/relay.sock")).unwrap()
+    kvraft_host::process::running("kvsupd", &home.path().join("default/relay.sock")).unwrap()
 }
 
 fn end(pid: u32) {

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use kvraft_client::{Client, Options};
 use kvraft_kv::Query;
-use kvraft_protocol::{Consistency, RefusalReason, Request, Response};
+use kvraft_kv::protocol::{Consistency, RefusalReason, Request, Response};
 use kvraft_rpc::client_messages::{MAX_REQUEST_BYTES, read_response, write_request};
 use kvraft_schema::client_capnp::{batch, client, progress};
 

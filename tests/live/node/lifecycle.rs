@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use kvraft_protocol::Response;
+use kvraft_kv::protocol::Response;
 use nix::sys::signal::Signal;
 
 use super::support::{
@@ -178,8 +178,8 @@ fn sigterm_answers_requests_in_flight_and_removes_the_sockets() {
                 response,
                 Response::Written(_)
                     | Response::Refused {
-                        why: kvraft_protocol::RefusalReason::Stopping
-                            | kvraft_protocol::RefusalReason::NoLeader { .. },
+                        why: kvraft_kv::protocol::RefusalReason::Stopping
+                            | kvraft_kv::protocol::RefusalReason::NoLeader { .. },
                         ..
                     }
             );

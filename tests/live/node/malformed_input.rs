@@ -55,12 +55,12 @@ fn batches_that_are_not_for_this_node_are_refused_and_say_why() {
         ];
         for (route, words) in cases {
             let mut call = client.deliver_request();
-            kvraft_peer::write_batch::<Raft>(route, [].iter(), call.get().init_batch());
+            kvraft_node::peer::write_batch::<Raft>(route, [].iter(), call.get().init_batch());
             let error = call.send().promise.await.err().expect("refused").to_string();
             assert!(error.contains(words), "{error}");
         }
         let mut call = client.deliver_request();
-        kvraft_peer::write_batch::<Raft>(
+        kvraft_node::peer::write_batch::<Raft>(
             (own, NodeId(2), NodeId(1)),
             [].iter(),
             call.get().init_batch(),

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use kvraft_kv::protocol::{RefusalReason, Request, Response};
 use kvraft_node::StartRecord;
-use kvraft_protocol::{RefusalReason, Request, Response};
 
 use super::support::{client_of, config, initialise, put, start, with_deadline};
 use crate::support::{Home, TestCluster};

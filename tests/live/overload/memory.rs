@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use kvraft_kv::Query;
-use kvraft_protocol::{Consistency, RefusalReason, Request, Response};
+use kvraft_kv::protocol::{Consistency, RefusalReason, Request, Response};
 
 use super::*;
 use crate::node::support::client_of;

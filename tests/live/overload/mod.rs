@@ -11,9 +11,9 @@ use std::io::Write;
 use std::net::TcpStream;
 
 use bytes::Bytes;
-use kvraft_limits::Limits;
-use kvraft_observe::ProcessStats;
+use kvraft_host::observe::ProcessStats;
 use kvraft_schema::pb::etcdserverpb as pb;
+use kvraft_types::limits::Limits;
 use serde_json::Value;
 use tonic::{Code, Status};
 

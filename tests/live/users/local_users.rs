@@ -4,7 +4,7 @@ use std::io::Read;
 use std::net::{TcpListener, TcpStream};
 use std::thread;
 
-use kvraft_protocol::KeyValueClient;
+use kvraft_kv::protocol::KeyValueClient;
 use nix::unistd::{Uid, geteuid, setfsuid};
 use tonic::Code;
 

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::PathBuf;
 
-use kvraft_process::port_reservation::choose_port;
+use kvraft_host::process::port_reservation::choose_port;
 
 use crate::support::background::Background;
 use crate::support::caller::{Caller, Words};

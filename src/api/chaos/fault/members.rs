@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use super::{ClusterView, Fault, FaultSpec, LinkSelector, Links, Resolved};
 use crate::node_selector::NodeSelector;
-use kvraft_consensus::FaultModel;
+use kvraft_core_api::FaultModel;
 use kvraft_types::NodeId;
 
 /// Returns the fault for the nodes in `view`, or `None` if it affects none of them.

@@ -97,7 +97,7 @@ mod tests {
     use crate::link::Policy;
     use crate::{ClusterProgress, ClusterView, FaultId, Injection, NodeFault};
     use NodeSelector::{Followers, Leader, Majority, Minority};
-    use kvraft_consensus::FaultModel;
+    use kvraft_core_api::FaultModel;
 
     /// Starts the fault in a cluster that node 2 leads.
     fn start(nodes: u64, spec: FaultSpec) -> Fault {

@@ -7,16 +7,16 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::{BackupRequest, Destination, Fetched, SAVE_SURVIVOR, unwritable, without_quorum};
 use crate::ClusterHandle;
+use crate::backup_cipher::Sink;
 use crate::etcd_cluster::{self, EtcdCluster, NAME_MEMBERS, with_timeout};
-use kvraft_backup_cipher::Sink;
 use kvraft_control::SnapshotDescription;
 use kvraft_etcd_client::{AuthError, Client, pb};
-use kvraft_etcd_snapshot::CHECKSUM_BYTES;
-use kvraft_failure::Failure;
+use kvraft_grpc::etcd_snapshot::CHECKSUM_BYTES;
 use kvraft_kv::Query;
-use kvraft_protocol::Consistency;
-use kvraft_protocol::etcd::unsigned;
-use kvraft_store_client::StoreClient;
+use kvraft_kv::protocol::Consistency;
+use kvraft_kv::protocol::etcd::unsigned;
+use kvraft_supervisor::failure::Failure;
+use kvraft_supervisor::store_client::StoreClient;
 use kvraft_types::{LogIndex, Revision, Term};
 
 /// Pause between two surveys of members that are behind.

@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 use super::{Destination, Fetched, unwritable};
 use crate::{ClusterHandle, background};
 use kvraft_control::{SnapshotDescription, SupervisorClient};
-use kvraft_failure::Failure;
-use kvraft_node_files::DataDirectory;
+use kvraft_host::node_files::DataDirectory;
 use kvraft_storage::Identity;
 use kvraft_supervisor::backup::from_log::{LogState, node_ahead_of};
+use kvraft_supervisor::failure::Failure;
 use kvraft_types::NodeId;
 
 /// Returns the directory of a member, running or not, whose log is ahead of that of `node`.

@@ -19,9 +19,9 @@ use std::time::Duration;
 
 use super::etcd_cluster::EtcdCluster;
 use super::{ClusterHandle, Kind, local_etcd};
-use kvraft_backup_cipher::Sink;
+use crate::backup_cipher::Sink;
 use kvraft_control::SnapshotDescription;
-use kvraft_failure::{Exit, Failure};
+use kvraft_supervisor::failure::{Exit, Failure};
 use kvraft_types::{NodeId, Revision};
 
 const SAVE_SURVIVOR: &str = "to save what a survivor has, even if it is behind, add --stale";

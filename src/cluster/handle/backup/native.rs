@@ -10,19 +10,19 @@ use super::{
     BackupRequest, Destination, Fetched, SAVE_SURVIVOR, from_log, unwritable, without_quorum,
 };
 use crate::ClusterHandle;
-use kvraft_advice::Command;
 use kvraft_client::Options;
 use kvraft_config::Home;
 use kvraft_control::{
     ClusterStatus, ControlError, NodeClient, NodeState, NodeStatus, SnapshotDescription, State,
     SupervisorClient,
 };
-use kvraft_failure::Failure;
 use kvraft_kv::Query;
-use kvraft_protocol::{AdminRequest, AdminResult, Consistency};
+use kvraft_kv::protocol::{AdminRequest, AdminResult, Consistency};
 use kvraft_storage::snapshot_format::{Item, SnapshotEncoder};
 use kvraft_supervisor::backup::{SnapshotVerifier, identity_in_backups};
+use kvraft_supervisor::failure::Failure;
 use kvraft_supervisor::launch::has_endpoint;
+use kvraft_text::advice::Command;
 use kvraft_types::{ClusterId, NodeId, Revision};
 
 /// Interval between checks of a node that has not applied enough yet.

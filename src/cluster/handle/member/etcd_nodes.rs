@@ -5,7 +5,7 @@ use kvraft_config::etcd::peer_url;
 use kvraft_config::{Address, NodeConfig};
 use kvraft_control::SupervisorClient;
 use kvraft_etcd_client::pb;
-use kvraft_failure::Failure;
+use kvraft_supervisor::failure::Failure;
 use kvraft_types::NodeId;
 
 /// Returns the members as etcd lists them. A follower may not know the latest one yet.

@@ -8,14 +8,14 @@ use tokio::time::{Instant, sleep};
 use super::{Addition, Change, MemberName, Removal, failed_transfer, lacks_quorum};
 use crate::ClusterHandle;
 use crate::etcd_cluster::{self, EtcdCluster, voter, with_timeout};
-use kvraft_advice::Command;
-use kvraft_consensus::FaultModel;
-use kvraft_consensus::roster::{self, Absence, Member, Roster};
 use kvraft_control::LeaderTransfer;
-use kvraft_engine::{RefusedChange, etcd_refusal};
+use kvraft_core_api::FaultModel;
+use kvraft_core_api::roster::{self, Absence, Member, Roster};
 use kvraft_etcd_client::survey::{Survey, SurveyedMember};
 use kvraft_etcd_client::{Reason, pb};
-use kvraft_failure::Failure;
+use kvraft_supervisor::engine::{RefusedChange, etcd_refusal};
+use kvraft_supervisor::failure::Failure;
+use kvraft_text::advice::Command;
 use kvraft_types::{NodeId, Term};
 
 /// Interval between attempts to promote a learner.

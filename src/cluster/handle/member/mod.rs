@@ -12,14 +12,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::{ClusterHandle, Kind};
-use kvraft_advice::Command;
 use kvraft_config::HostPort;
 use kvraft_config::Region;
-use kvraft_consensus::FaultModel;
 use kvraft_control::LeaderTransfer;
-use kvraft_engine::Feature;
+use kvraft_core_api::FaultModel;
 use kvraft_etcd_client::survey::Survey;
-use kvraft_failure::{Cause, Exit, Failure};
+use kvraft_supervisor::engine::Feature;
+use kvraft_supervisor::failure::{Cause, Exit, Failure};
+use kvraft_text::advice::Command;
 use kvraft_types::NodeId;
 
 pub use name::{InvalidName, MemberName};

@@ -9,7 +9,7 @@ use kvraft_config::etcd::NAME_PREFIX;
 use kvraft_control::{ClusterStatus, SupervisorClient};
 use kvraft_etcd_client::pb;
 use kvraft_etcd_client::survey::Survey;
-use kvraft_failure::Failure;
+use kvraft_supervisor::failure::Failure;
 use kvraft_types::NodeId;
 
 const LEADER: &str = "leader";

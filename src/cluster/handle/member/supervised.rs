@@ -9,12 +9,12 @@ use super::{
 use crate::nodes::list;
 use crate::supervision::follow;
 use crate::{ClusterHandle, Kind, etcd_commands, token};
-use kvraft_advice::Advice;
 use kvraft_config::Region;
 use kvraft_config::etcd::NAME_PREFIX;
-use kvraft_consensus::roster::{Absence, Member, MemberRole};
 use kvraft_control::{ClusterStatus, LeaderTransfer, MembershipIntent, State, SupervisorClient};
-use kvraft_failure::{Cause, Failure};
+use kvraft_core_api::roster::{Absence, Member, MemberRole};
+use kvraft_supervisor::failure::{Cause, Failure};
+use kvraft_text::advice::Advice;
 use kvraft_types::NodeId;
 
 /// Node that has joined a cluster of this machine.

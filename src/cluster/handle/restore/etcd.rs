@@ -11,14 +11,14 @@ use std::sync::mpsc::channel;
 use super::etcd_tool::{EtcdRestore, RestoreTool, SnapshotFile};
 use super::{Restore, Seed};
 use crate::background;
+use crate::backup_file::{Contents, FileFormat, Source, Summary, memory_file};
 use crate::etcd_program::check_program;
-use kvraft_advice::Command;
-use kvraft_backup_file::{Contents, FileFormat, Source, Summary, memory_file};
 use kvraft_config::etcd::{EtcdSettings, data_directory, minor_version};
-use kvraft_etcd_snapshot::EtcdFacts;
-use kvraft_failure::Failure;
-use kvraft_hosts::revision_jump::RevisionJump;
+use kvraft_grpc::etcd_snapshot::EtcdFacts;
+use kvraft_replica::hosts::revision_jump::RevisionJump;
 use kvraft_supervisor::backup::{BackupError, NewNode};
+use kvraft_supervisor::failure::Failure;
+use kvraft_text::advice::Command;
 use kvraft_text::units::short_size;
 use kvraft_types::{NodeId, Revision};
 
@@ -150,7 +150,7 @@ pub fn check_quota(restore: &Restore<'_>, settings: &EtcdSettings) {
     let mut head = Vec::new();
     let bytes = File::open(database)
         .and_then(|file| file.take(HEADER_BYTES).read_to_end(&mut head))
-        .and_then(|_| kvraft_etcd_snapshot::declared_length(&head));
+        .and_then(|_| kvraft_grpc::etcd_snapshot::declared_length(&head));
     if let (Ok(bytes), Some(quota)) = (bytes, settings.quota())
         && bytes >= quota
     {

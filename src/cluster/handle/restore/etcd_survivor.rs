@@ -16,14 +16,14 @@ use tokio::time::timeout;
 use super::etcd_tool::{EtcdRestore, RestoreTool, SnapshotFile, command};
 use super::logs::warn_of_dropped_alarm;
 use crate::ClusterHandle;
-use kvraft_backup_file::memory_file;
+use crate::backup_file::memory_file;
 use kvraft_config::etcd::{
     EtcdSettings, FORCE_NEW_CLUSTER_FLAG, architecture_variable, data_directory, database_file,
 };
 use kvraft_config::{ClusterConfig, ClusterDirectory, Members};
-use kvraft_failure::Failure;
-use kvraft_hosts::revision_jump::RevisionJump;
+use kvraft_replica::hosts::revision_jump::RevisionJump;
 use kvraft_supervisor::backup::NewNode;
+use kvraft_supervisor::failure::Failure;
 use kvraft_supervisor::recover::etcd::ForcedRecovery;
 use kvraft_types::Revision;
 
@@ -110,13 +110,13 @@ fn raised_snapshot(
     database: &Path,
     jump: RevisionJump,
 ) -> io::Result<SnapshotFile> {
-    let (machine, facts) = kvraft_etcd_snapshot::read(File::open(database)?)?;
+    let (machine, facts) = kvraft_grpc::etcd_snapshot::read(File::open(database)?)?;
     for alarm in facts.alarms {
         warn_of_dropped_alarm(cluster, alarm);
     }
     let amount = jump.amount(machine.revision()).map_err(io::Error::other)?;
     let raised = Revision(machine.revision().0 + amount);
     let mut file = memory_file()?;
-    kvraft_etcd_snapshot::copy(File::open(database)?, Some(raised), &mut file)?;
+    kvraft_grpc::etcd_snapshot::copy(File::open(database)?, Some(raised), &mut file)?;
     Ok(SnapshotFile::Unnamed(file))
 }

@@ -12,10 +12,10 @@ use std::{env, io};
 
 use kvraft_config::Address;
 use kvraft_config::etcd::{NAME_PREFIX, data_directory, peer_url, shell_line};
-use kvraft_failure::Failure;
-use kvraft_process::path_search::find_programs;
-use kvraft_process::spawn::last_lines_of;
+use kvraft_host::process::path_search::find_programs;
+use kvraft_host::process::spawn::last_lines_of;
 use kvraft_supervisor::backup::{BackupError, NewNode};
+use kvraft_supervisor::failure::Failure;
 
 /// `etcdutl`, or the `etcdctl` of a version that still restores snapshots.
 pub struct RestoreTool {

@@ -2,11 +2,11 @@
 
 use super::{Restore, Seed};
 use crate::ClusterHandle;
-use kvraft_backup_file::{Contents, Summary};
+use crate::backup_file::{Contents, Summary};
 use kvraft_config::ClusterConfig;
 use kvraft_config::retention::Retention;
-use kvraft_failure::Failure;
 use kvraft_supervisor::backup::NewNode;
+use kvraft_supervisor::failure::Failure;
 use kvraft_text::units::short_size;
 use kvraft_types::Term;
 

@@ -15,15 +15,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::Receiver;
 
 use super::{ClusterHandle, background, etcd_commands};
-use kvraft_backup_file::{Contents, Source, Summary, input_length};
+use crate::backup_file::{Contents, Source, Summary, input_length};
 use kvraft_config::quota::Quota;
 use kvraft_config::{ClusterConfig, Home};
-use kvraft_engine::{EngineSettings, etcd_settings};
-use kvraft_failure::{Exit, Failure};
-use kvraft_hosts::generation::GenerationRecord;
-use kvraft_hosts::revision_jump::RevisionJump;
 use kvraft_kv::revision_bump::bump_revision;
+use kvraft_replica::hosts::generation::GenerationRecord;
+use kvraft_replica::hosts::revision_jump::RevisionJump;
 use kvraft_supervisor::backup::{self, BackupError, NewNode};
+use kvraft_supervisor::engine::{EngineSettings, etcd_settings};
+use kvraft_supervisor::failure::{Exit, Failure};
 use kvraft_types::Revision;
 
 pub(crate) use etcd_survivor::raise_survivor;

@@ -10,14 +10,14 @@ use std::time::Duration;
 use self::rollout::{Target, first_down};
 use super::ClusterHandle;
 use super::etcd_program::{check_program, find_program};
-use kvraft_advice::Command;
 use kvraft_config::ClusterConfig;
 use kvraft_config::etcd::{EtcdSettings, flag_name};
-use kvraft_consensus::roster::{Absence, Change};
 use kvraft_control::ClusterStatus;
-use kvraft_engine::Feature;
-use kvraft_failure::Failure;
+use kvraft_core_api::roster::{Absence, Change};
+use kvraft_supervisor::engine::Feature;
+use kvraft_supervisor::failure::Failure;
 use kvraft_supervisor::launch;
+use kvraft_text::advice::Command;
 use kvraft_types::NodeId;
 
 pub use precondition::Precondition;

@@ -10,7 +10,7 @@ use crate::nodes::list;
 use crate::{ClusterHandle, etcd_commands, restart, save_engine};
 use kvraft_config::etcd::{EtcdSettings, Version};
 use kvraft_control::{ClusterStatus, State};
-use kvraft_failure::{Exit, Failure};
+use kvraft_supervisor::failure::{Exit, Failure};
 use kvraft_supervisor::launch;
 use kvraft_supervisor::rolling_restart::{self, RestartOptions};
 use kvraft_types::NodeId;

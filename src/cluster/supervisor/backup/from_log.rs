@@ -10,10 +10,9 @@ use std::path::Path;
 use bytes::Bytes;
 
 use super::{BackupError, identity_in_backups, io_error};
-use crate::core_choice::hard_state_format;
 use crate::offline_log;
 use kvraft_config::ClusterDirectory;
-use kvraft_consensus::SnapshotMetadata;
+use kvraft_core_api::SnapshotMetadata;
 use kvraft_kv::StateMachine;
 use kvraft_storage::Identity;
 use kvraft_storage::snapshot_format::SnapshotEncoder;
@@ -28,7 +27,7 @@ pub fn node_ahead_of(
 ) -> Option<NodeId> {
     let end = |node: NodeId| {
         let log = directory.node(node).log_directory();
-        let summary = offline_log::inspect(&log, Identity { node, ..first }, hard_state_format());
+        let summary = offline_log::inspect(&log, Identity { node, ..first });
         summary.ok().map(|summary| summary.end())
     };
     let others = nodes.iter().copied().filter(|node| *node != first.node);
@@ -56,7 +55,7 @@ impl LogState {
                 fs::copy(&path, &copy).map_err(io_error("copy the log to", &copy))?;
             }
         }
-        let summary = offline_log::inspect(scratch, identity, hard_state_format())?;
+        let summary = offline_log::inspect(scratch, identity)?;
         let (index, term) = (summary.last_index, summary.last_term);
         let mark = SnapshotMetadata { index, term, configuration: summary.configuration };
         let machine = offline_log::replay(scratch, identity)?;

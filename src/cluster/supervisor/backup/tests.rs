@@ -44,12 +44,7 @@ fn a_cluster_is_restored_from_a_file_atomically() {
     assert!(state.nodes.values().all(|node| node.initialised && node.founder));
     for id in config.node_ids() {
         let identity = Identity { cluster: config.id, node: id };
-        let held = offline_log::inspect(
-            &directory.node(id).log_directory(),
-            identity,
-            hard_state_format(),
-        )
-        .unwrap();
+        let held = offline_log::inspect(&directory.node(id).log_directory(), identity).unwrap();
         assert_eq!((held.last_index, held.last_term), (LogIndex(9), Term(4)));
         assert_eq!(held.configuration, state.members().configuration());
     }

@@ -8,7 +8,7 @@ use kvraft_config::{
     ClusterConfig, ClusterDirectory, ConfigError, Durability, Home, LogFormat, SlowMotion, Timings,
     TlsMode, TlsSettings, Transport, create_file,
 };
-use kvraft_consensus::Algorithm;
+use kvraft_core_api::Algorithm;
 
 /// Requested settings. `None` keeps the setting of an existing cluster, and means the default for a
 /// new one.

@@ -4,7 +4,7 @@ use super::ports::{self, PortUse};
 use crate::refusal::Refusal;
 use crate::state::{StateFile, addresses_in};
 use kvraft_config::{Address, ClusterDirectory};
-use kvraft_process::port_holder::is_taken;
+use kvraft_host::process::port_holder::is_taken;
 use kvraft_types::NodeId;
 
 /// Gives the new node `id` its chosen ports. Fails if one is in use, because clients would look

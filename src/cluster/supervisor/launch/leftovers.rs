@@ -11,10 +11,10 @@ use crate::cluster_processes::{self, ClusterProcess, Role};
 use crate::directory_lock::lock;
 use crate::leak_check;
 use crate::state::{Mode, StateFile};
-use kvraft_advice::Kvctl;
 use kvraft_config::{ClusterDirectory, ignore_not_found};
 use kvraft_control::Stopped;
-use kvraft_process::Identity;
+use kvraft_host::process::Identity;
+use kvraft_text::advice::Kvctl;
 
 /// Maximum wait for a supervisor to write a deleted `cluster.toml` again.
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -25,7 +25,7 @@ fn find(directory: &ClusterDirectory) -> Result<Vec<ClusterProcess>, LaunchError
 
 /// Ends a process, with SIGKILL after `grace`. Returns how it has ended.
 async fn stop(identity: &Identity, grace: Duration) -> io::Result<String> {
-    match kvraft_process::stop(std::slice::from_ref(identity), grace).await {
+    match kvraft_host::process::stop(std::slice::from_ref(identity), grace).await {
         Ok(false) => Ok("stopped".to_owned()),
         Ok(true) => Ok(format!("killed after {grace:?}")),
         Err(error) if error.kind() != io::ErrorKind::TimedOut => Err(error),

@@ -3,7 +3,7 @@
 use super::has_nodes;
 use crate::state::{StateFile, addresses_in};
 use kvraft_config::{ClusterDirectory, Endpoint};
-use kvraft_process::port_holder::is_taken;
+use kvraft_host::process::port_holder::is_taken;
 
 /// True if `endpoint` is a socket of a node or of a named client of the cluster in `directory`.
 pub fn has_endpoint(directory: &ClusterDirectory, endpoint: &Endpoint) -> bool {

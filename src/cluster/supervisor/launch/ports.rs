@@ -20,7 +20,7 @@ use kvraft_config::{
     Address, ClusterConfig, ClusterDirectory, ConfigError, MAX_NODES, Transport, read_toml,
     replace_file,
 };
-use kvraft_process::port_holder::{self, is_taken};
+use kvraft_host::process::port_holder::{self, is_taken};
 use kvraft_types::NodeId;
 
 /// Ports of all nodes for one purpose.

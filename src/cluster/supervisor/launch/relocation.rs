@@ -24,7 +24,7 @@ use crate::state::{Mode, PortAllocator, StateFile};
 use kvraft_config::{
     Address, ClusterConfig, ClusterDirectory, ClusterName, Transport, replace_file,
 };
-use kvraft_process::inode;
+use kvraft_host::process::inode;
 
 /// File with the former paths of the directory, one per line. Nodes read it at their start.
 pub const FORMER_PATHS_FILE: &str = "former-places";
@@ -184,7 +184,7 @@ mod tests {
     fn a_copy_shares_nothing_with_its_original() {
         let (temporary, directory) = written(Transport::Unix);
         let mut original = read(&directory);
-        let process = kvraft_process::Identity::of_self().unwrap();
+        let process = kvraft_host::process::Identity::of_self().unwrap();
         original.nodes.get_mut(&NodeId(1)).unwrap().process = Some(process);
         original.write(&directory.supervisor_json()).unwrap();
         let copy = ClusterDirectory::at(temporary.path().join("copy")).unwrap();

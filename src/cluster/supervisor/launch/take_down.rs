@@ -72,7 +72,7 @@ pub async fn kill_paused_supervisor(
             return Ok(None);
         }
         // If the process still exists, connecting to it fails with a reason.
-        let _ = kvraft_process::stop(std::slice::from_ref(&identity), Duration::ZERO).await;
+        let _ = kvraft_host::process::stop(std::slice::from_ref(&identity), Duration::ZERO).await;
         Ok(Some(identity.pid))
     };
     end.await.map_err(failed("kill the suspended supervisor"))

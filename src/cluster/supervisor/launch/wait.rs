@@ -7,7 +7,7 @@ use tokio::time::{Instant, sleep};
 use super::LaunchError;
 use crate::poll_interval;
 use kvraft_control::{ClusterStatus, State, SupervisorClient};
-use kvraft_process::spawn::last_lines;
+use kvraft_host::process::spawn::last_lines;
 
 /// Condition that [`wait`] waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -21,10 +21,10 @@ use crate::launch::removal;
 use crate::node_actions::remove_sockets;
 use crate::state::Retirement;
 use kvraft_config::{TlsMode, ignore_not_found};
-use kvraft_consensus::MembershipChange;
-use kvraft_consensus::roster::{MemberRole, Roster};
 use kvraft_control::{EventKind, MembershipIntent, NodeStatus};
-use kvraft_protocol::AdminRequest;
+use kvraft_core_api::MembershipChange;
+use kvraft_core_api::roster::{MemberRole, Roster};
+use kvraft_kv::protocol::AdminRequest;
 use kvraft_text::unix_millis;
 use kvraft_types::NodeId;
 

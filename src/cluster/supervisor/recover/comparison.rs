@@ -17,11 +17,10 @@ use std::path::{Path, PathBuf};
 
 use super::salvaged_log::SalvagedLog;
 use super::{RecoverError, RecoveryPlan, is_quorum, survivor};
-use crate::core_choice::hard_state_format;
 use crate::offline_log::{self, LogSummary, OfflineError};
 use crate::state::StateFile;
 use kvraft_config::{ClusterConfig, ClusterDirectory};
-use kvraft_consensus::Configuration;
+use kvraft_core_api::Configuration;
 use kvraft_storage::{Identity, LogError};
 use kvraft_types::{ClusterId, LeaseId, LogIndex, NodeId, Revision, Term};
 
@@ -90,7 +89,7 @@ pub(super) struct ExaminedLog {
 impl ExaminedLog {
     pub fn read(log: &Path, identity: Identity, is_retired: bool) -> ExaminedLog {
         let mut data = None;
-        let found = offline_log::inspect(log, identity, hard_state_format()).and_then(|summary| {
+        let found = offline_log::inspect(log, identity).and_then(|summary| {
             let has_all_entries = summary.term_at(LogIndex(1)).is_some();
             match offline_log::replay(log, identity) {
                 Ok(machine) => data = Some(DataDigest::of(machine)),

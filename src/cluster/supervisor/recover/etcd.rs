@@ -26,8 +26,8 @@ use kvraft_config::etcd::{
 use kvraft_config::{
     ClusterConfig, ClusterDirectory, LockedFile, Member, NodeDirectory, replace_file,
 };
-use kvraft_etcd_snapshot::applied_index;
-use kvraft_etcd_snapshot::wal::{LogEnd, read_end};
+use kvraft_grpc::etcd_snapshot::applied_index;
+use kvraft_grpc::etcd_snapshot::wal::{LogEnd, read_end};
 use kvraft_types::NodeId;
 
 /// Planned recovery. It holds the cluster's lock, so that the cluster cannot be started meanwhile.

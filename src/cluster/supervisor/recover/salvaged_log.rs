@@ -5,9 +5,8 @@ use std::path::PathBuf;
 
 use serde::Serialize;
 
-use crate::core_choice::hard_state_format;
 use crate::offline_log::{LogSummary, OfflineError, open_disk, read_only_disk, within};
-use kvraft_hosts::offline::RewriteError;
+use kvraft_core_api::{CoreHardState, TermAndVote, ToBytes};
 use kvraft_storage::Identity;
 use kvraft_storage::salvage::{Salvage, StrandedEntries};
 use kvraft_types::{LogIndex, NodeId};
@@ -38,7 +37,7 @@ impl SalvagedLog {
     }
 
     pub fn summary(&self) -> Result<LogSummary, String> {
-        LogSummary::from(self.salvage.recovered(), hard_state_format())
+        LogSummary::from(self.salvage.recovered())
     }
 
     pub fn unused(&self) -> Vec<UnusedEntries> {
@@ -58,8 +57,8 @@ impl SalvagedLog {
         }
         let log = &self.directories[&identity.node];
         within(log, || {
-            let hard_state = hard_state_format().encode_after_loss(self.salvage.end().0);
-            let hard_state = hard_state.map_err(RewriteError::Failed)?;
+            let last = TermAndVote { term: self.salvage.end().0, voted_for: None };
+            let hard_state = last.after_loss().to_bytes().into();
             let mut sources = BTreeMap::new();
             for (node, directory) in &self.directories {
                 sources.insert(*node, read_only_disk(directory)?);

@@ -1,8 +1,8 @@
 //! Recovery from the data of one standalone node.
 //!
-//! The survivor's state begins a new [generation](kvraft_hosts::generation). The other
+//! The survivor's state begins a new [generation](kvraft_replica::hosts::generation). The other
 //! hosts give up their logs when they find it, and join it. So it starts only after its host has
-//! [asked them](kvraft_hosts::replacement).
+//! [asked them](kvraft_replica::hosts::replacement).
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -17,19 +17,18 @@ use super::{
     RecoverError, RecoveryPlan, RecoveryResult, copy_directory, derive_plan, io_error, refused,
     sync,
 };
-use crate::core_choice::hard_state_format;
 use crate::offline_log;
 use crate::state::StateFile;
 use kvraft_config::{
     ClusterConfig, ClusterDirectory, HostPort, PeerUrls, json_file, new_cluster_id,
 };
-use kvraft_consensus::SnapshotMetadata;
-use kvraft_hosts::Answer;
-use kvraft_hosts::generation::GenerationRecord;
-use kvraft_hosts::replacement::{
+use kvraft_core_api::SnapshotMetadata;
+use kvraft_replica::hosts::Answer;
+use kvraft_replica::hosts::generation::GenerationRecord;
+use kvraft_replica::hosts::replacement::{
     Refusal, check_command, check_log_is_newest, check_quorum_is_lost,
 };
-use kvraft_hosts::revision_jump::RevisionJump;
+use kvraft_replica::hosts::revision_jump::RevisionJump;
 use kvraft_storage::file_disk::rescue::staging_directory;
 use kvraft_storage::{Identity, LogOptions};
 use kvraft_text::unix_millis;
@@ -184,7 +183,7 @@ impl HostRecovery {
             sync_with_parent(&backup)?;
             let HostRecovery { identity, mark, jump, salvaged, .. } = self;
             salvaged.write(identity)?;
-            offline_log::recover_in_place(&log, identity, hard_state_format(), mark, jump)?;
+            offline_log::recover_in_place(&log, identity, mark, jump)?;
         } else {
             self.write_next_generation(&backup)
                 .inspect_err(|_| drop(fs::remove_dir_all(&backup)))?;
@@ -207,8 +206,8 @@ impl HostRecovery {
         self.salvaged.write(*identity)?;
         let mut parts = offline_log::recovered_state(log, *identity, mark, *jump)?.snapshot();
         let next = Identity { cluster: new_cluster_id(), ..*identity };
-        let (format, segment_bytes) = (hard_state_format(), LogOptions::default().segment_bytes);
-        offline_log::seed(to, next, format, segment_bytes, mark, &mut || Ok(parts.next()))?;
+        let segment_bytes = LogOptions::default().segment_bytes;
+        offline_log::seed(to, next, segment_bytes, mark, &mut || Ok(parts.next()))?;
         let path = to.join(GenerationRecord::FILE);
         json_file::write(&path, record).map_err(|error| io_error("write", &path, error))
     }

@@ -2,7 +2,7 @@
 
 use super::*;
 use kvraft_config::Durability;
-use kvraft_consensus::raft::HardState;
+use kvraft_core_api::TermAndVote;
 use kvraft_storage::{FileDisk, SegmentLog};
 
 /// Returns a log that consists of runs of entries, each with a term and a length.
@@ -16,7 +16,7 @@ pub(super) fn log_summary(runs: &[(u64, u64)], voters: &[u64], outgoing: &[u64])
     let last_term = term_runs.last().map_or(Term(0), |(_, term)| *term);
     let ids = |ids: &[u64]| ids.iter().map(|id| NodeId(*id)).collect();
     LogSummary {
-        hard_state: HardState { term: last_term, voted_for: None },
+        hard_state: TermAndVote { term: last_term, voted_for: None },
         last_index: LogIndex(last),
         last_term,
         configuration: Configuration {
@@ -150,11 +150,6 @@ fn planning_changes_nothing_and_recovery_backs_up_files_first() {
     let live: Vec<NodeId> = state.live().map(|(id, _)| id).collect();
     assert_eq!(live, [NodeId(2)]);
     let identity = Identity { cluster: config.id, node: NodeId(2) };
-    let held = offline_log::inspect(
-        &directory.node(NodeId(2)).log_directory(),
-        identity,
-        hard_state_format(),
-    )
-    .unwrap();
+    let held = offline_log::inspect(&directory.node(NodeId(2)).log_directory(), identity).unwrap();
     assert_eq!(held.configuration.voters, [NodeId(2)].into());
 }

@@ -29,14 +29,14 @@ use super::server::SupervisorService;
 use super::state::StateFile;
 use super::status::SupervisorProbe;
 use super::throughput::sample_throughput;
+use crate::console::{Console, Token};
+use crate::failure::{Cause, Failure};
 use cluster::RemoteCluster;
 use kvraft_config::{
     ClusterConfig, ClusterDirectory, Endpoint, HostPort, Timings, Transport, create_file,
 };
-use kvraft_console::{Console, Token};
 use kvraft_control::{ControlError, NodeClient, NodeStatus};
-use kvraft_failure::{Cause, Failure};
-use kvraft_observe::{HttpServer, Registry, TlsMetrics};
+use kvraft_host::observe::{HttpServer, Registry, TlsMetrics};
 use kvraft_rpc::{Limits, Server, ServerOptions, listen};
 use kvraft_schema::control_capnp::supervisor;
 use kvraft_types::NodeId;
@@ -182,7 +182,7 @@ impl Attachment {
         let tls_metrics = TlsMetrics::new(&registry, Vec::new());
         let http = HttpServer::start(
             SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
-            kvraft_console::http_limits(),
+            crate::console::http_limits(),
             registry,
             Rc::new(SupervisorProbe(supervisor.clone(), tls_metrics)),
             Some(Rc::new(Console::new(supervisor.clone(), token))),

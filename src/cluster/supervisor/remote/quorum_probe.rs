@@ -9,12 +9,12 @@ use std::time::Duration;
 use super::poll::{POLL_INTERVAL, RemotePoller};
 use kvraft_client::{Client, Options};
 use kvraft_config::PeerEndpoint;
-use kvraft_consensus::roster::{Absence, Member};
 use kvraft_control::State;
 use kvraft_control::health::silence_of;
+use kvraft_core_api::roster::{Absence, Member};
 use kvraft_health::Silence;
 use kvraft_kv::Query;
-use kvraft_protocol::Consistency;
+use kvraft_kv::protocol::Consistency;
 
 /// Time limit for the connection, and then for the read.
 const TIMEOUT: Duration = Duration::from_secs(2);

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use super::{StateError, StateFile};
 use kvraft_config::Address;
-use kvraft_process::port_reservation::{choose_lasting_port, choose_port};
+use kvraft_host::process::port_reservation::{choose_lasting_port, choose_port};
 
 /// Returns the TCP addresses of the supervisor, the current nodes and the named clients.
 pub(crate) fn addresses_in(state: &StateFile) -> Vec<SocketAddr> {
@@ -19,7 +19,7 @@ pub(crate) fn addresses_in(state: &StateFile) -> Vec<SocketAddr> {
     used.flatten().chain([state.http]).chain(relayed).chain(state.ops_addresses.all()).collect()
 }
 
-/// Source of ports, which [stay reserved](kvraft_process::port_reservation).
+/// Source of ports, which [stay reserved](kvraft_host::process::port_reservation).
 #[derive(Default)]
 pub(crate) struct PortAllocator {
     excluded: Vec<SocketAddr>,

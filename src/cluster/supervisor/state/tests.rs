@@ -34,8 +34,9 @@ fn a_taken_port_is_replaced_only_for_nodes_that_are_down() {
     let before = StateFile::new(&config, &directory).unwrap();
     let thieves = [1, 2].map(|id| TcpListener::bind(before.nodes[&NodeId(id)].http).unwrap());
     let mut after = before.clone();
-    let told =
-        after.replace_ports(|id| id != NodeId(2), kvraft_process::port_holder::is_taken).unwrap();
+    let told = after
+        .replace_ports(|id| id != NodeId(2), kvraft_host::process::port_holder::is_taken)
+        .unwrap();
     assert_eq!(told.len(), 1);
     assert!(told[0].starts_with("metrics of node 1: "), "{}", told[0]);
     assert_ne!(after.nodes[&NodeId(1)].http, before.nodes[&NodeId(1)].http);

@@ -7,7 +7,7 @@
 //! # The rule
 //! The generator uses few keys, and takes its revisions, values and leases from earlier responses.
 //! So conditions hold about as often as not, and bounds fall exactly on a key's revision. It
-//! follows the model's rules for clients (`src/checker/store/mod.rs`). `tests.rs` compares its
+//! follows the model's rules for clients (`src/lab/checker/store/mod.rs`). `tests.rs` compares its
 //! requests with the schema, and lists what it never sends.
 //!
 //! It regularly deletes its keys and takes new ones. That limits the size of the store, and the

@@ -1,10 +1,10 @@
 //! Requests and responses of the native clients, as the checker's model takes them.
 
 use kvraft_checker::history::message::{self, Header, Put, Refusal as Reason};
+use kvraft_kv::protocol::Response;
 use kvraft_kv::{
     Answer, Expected, Operation, OperationResult, Outcome, Refusal, RequestOp, ResponseOp,
 };
-use kvraft_protocol::Response;
 use kvraft_requests::messages::{native, text, value};
 
 /// Returns `None` for an operation that these clients do not send.

@@ -10,7 +10,7 @@ use crate::response::{ClientOutcome, interpret};
 use crate::trace::Trace;
 use crate::{format, users};
 use kvraft_checker::register::{Action, RegisterResponse};
-use kvraft_protocol::{RefusalReason, Response};
+use kvraft_kv::protocol::{RefusalReason, Response};
 use kvraft_types::Instant;
 
 impl Clients {

@@ -1,11 +1,11 @@
 //! Clients of a cluster in which a liar deceives clients. They ask all nodes, and follow the same
-//! [rule](kvraft_protocol::witnesses) as the real client.
+//! [rule](kvraft_kv::protocol::witnesses) as the real client.
 
 use crate::SimulatedCore;
 use crate::properties::PropertyResult;
 use crate::simulation::{ScheduledEvent, Simulation};
-use kvraft_protocol::witnesses::{ResultTally, RoundEnd};
-use kvraft_protocol::{Consistency, RefusalReason, Request, Response};
+use kvraft_kv::protocol::witnesses::{ResultTally, RoundEnd};
+use kvraft_kv::protocol::{Consistency, RefusalReason, Request, Response};
 use kvraft_replica::deception;
 use kvraft_types::{Random, RequestId};
 

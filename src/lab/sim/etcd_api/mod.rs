@@ -23,8 +23,8 @@ use crate::node::Node;
 use crate::schedule::{ClientApi, Schedule};
 use crate::server_settings::ServerSettings;
 use kvraft_kv::{SessionId, SessionStamp};
-use kvraft_limits::Limits;
 use kvraft_requests::{Generator, GeneratorOptions, weights};
+use kvraft_types::limits::Limits;
 use kvraft_types::{LogIndex, RequestId};
 
 /// Average number of requests between two compactions.

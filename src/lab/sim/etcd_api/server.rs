@@ -26,9 +26,9 @@ use kvraft_grpc::replica_copy::{CopyPublisher, CopyReader, ReplicaCopy};
 use kvraft_grpc::watch::{Hub, HubOptions, with_budget};
 use kvraft_grpc::{Identity, SnapshotBytes};
 use kvraft_kv::Answer;
+use kvraft_kv::protocol::{AdminRequest, AdminResult, Consistency, Request, Response};
 use kvraft_net::memory_budget::MemoryBudget;
 use kvraft_net::pacer::Pacer;
-use kvraft_protocol::{AdminRequest, AdminResult, Consistency, Request, Response};
 use kvraft_replica::ReplicaStatus;
 use kvraft_types::{Instant, LeaseId, Random, RequestId};
 

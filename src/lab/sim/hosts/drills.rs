@@ -8,7 +8,7 @@ use super::world::World;
 use super::{REMOVAL, REPLACEMENT};
 use crate::SimulatedCore;
 use crate::properties::PropertyResult;
-use kvraft_protocol::{MemberRequest, MemberResult, Request, Response};
+use kvraft_kv::protocol::{MemberRequest, MemberResult, Request, Response};
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -2,9 +2,9 @@
 
 use crate::SimulatedCore;
 use kvraft_config::HostPort;
-use kvraft_hosts::generation::GenerationRecord;
-use kvraft_hosts::{Founder, HostState, MemberState, NodeState};
 use kvraft_replica::Replica;
+use kvraft_replica::hosts::generation::GenerationRecord;
+use kvraft_replica::hosts::{Founder, HostState, MemberState, NodeState};
 use kvraft_storage::{Identity, MemoryDisk};
 use kvraft_types::{ClusterId, Instant, LogIndex, NodeId, RequestId};
 

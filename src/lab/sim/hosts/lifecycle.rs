@@ -7,18 +7,18 @@ use super::world::World;
 use crate::SimulatedCore;
 use crate::properties::PropertyResult;
 use crate::properties::soundness::unsound;
-use kvraft_consensus::Config;
-use kvraft_hosts::enrolment::{Step, decide, founding, founding_version};
-use kvraft_hosts::generation::GenerationRecord;
-use kvraft_hosts::replacement::{self, Candidate};
-use kvraft_hosts::review::{Verdict, review, stays_removed};
-use kvraft_hosts::{Answer, Description, Founder, HostState, admission};
-use kvraft_known_bugs::HostBug;
+use kvraft_core_api::Config;
+use kvraft_kv::protocol::{AdminRequest, MemberRequest, Request};
 use kvraft_kv::version::LATEST_VERSION;
 use kvraft_kv::{Announcement, founding_commands};
-use kvraft_protocol::{AdminRequest, MemberRequest, Request};
+use kvraft_replica::hosts::enrolment::{Step, decide, founding, founding_version};
+use kvraft_replica::hosts::generation::GenerationRecord;
+use kvraft_replica::hosts::replacement::{self, Candidate};
+use kvraft_replica::hosts::review::{Verdict, review, stays_removed};
+use kvraft_replica::hosts::{Answer, Description, Founder, HostState, admission};
 use kvraft_replica::{Event, Options, Replica};
 use kvraft_storage::{Crash, Identity, LogOptions, MemoryDisk, SegmentLog};
+use kvraft_types::known_bugs::HostBug;
 use kvraft_types::{ClusterId, NodeId, RequestId};
 
 impl<C: SimulatedCore> World<C> {

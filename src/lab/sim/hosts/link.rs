@@ -6,12 +6,12 @@ use std::time::Duration;
 use crate::{SimulatedCore, format};
 use kvraft_chaos::link::rate::Rate;
 use kvraft_chaos::link::{Class, Policy};
-use kvraft_known_bugs::{EnabledBug, HostBug};
 use kvraft_replica::PeerMessage;
 use kvraft_replica::transport::{
     ResendFilter, delivery_timeout, is_congested, is_large_forward, may_overtake,
 };
 use kvraft_storage::Identity;
+use kvraft_types::known_bugs::{EnabledBug, HostBug};
 use kvraft_types::{Instant, NodeId};
 
 /// Interval at which the hosts read their links and their timers.

@@ -1,7 +1,7 @@
 //! Runs with standalone hosts: an operator's procedures in any order, or a slow link.
 //!
 //! The hosts run real replicas, and take their decisions with the same code as `kvnode run --peers`
-//! ([`kvraft_hosts`], [`kvraft_replica::transport`]). The seed alone decides what happens,
+//! ([`kvraft_replica::hosts`], [`kvraft_replica::transport`]). The seed alone decides what happens,
 //! so the schedule lists no faults.
 //!
 //! Time advances in ticks. Disks complete at once and lose nothing, and a host gets the answers of
@@ -19,7 +19,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use crate::bug_search::BugSearch;
 use crate::{Report, Rule, Schedule, SimulatedCore, SimulationOptions};
-use kvraft_known_bugs::{EnabledBug, HostBug};
+use kvraft_types::known_bugs::{EnabledBug, HostBug};
 use world::World;
 
 static ONE_HISTORY: Rule = Rule {

@@ -7,19 +7,19 @@ use super::host::Log;
 use super::world::World;
 use crate::properties::PropertyResult;
 use crate::{PropertyViolation, SimulatedCore};
-use kvraft_consensus::SnapshotMetadata;
-use kvraft_hosts::Answer;
-use kvraft_hosts::enrolment::voters_at;
-use kvraft_hosts::generation::GenerationRecord;
-use kvraft_hosts::offline::OfflineLog;
-use kvraft_hosts::replacement::{
-    Refusal, check_command, check_log_is_newest, check_quorum_is_lost,
-};
-use kvraft_hosts::revision_jump::RevisionJump;
-use kvraft_known_bugs::HostBug;
+use kvraft_core_api::{CoreHardState, SnapshotMetadata};
 use kvraft_kv::StateMachine;
 use kvraft_kv::revision_bump::bump_revision;
+use kvraft_replica::hosts::Answer;
+use kvraft_replica::hosts::enrolment::voters_at;
+use kvraft_replica::hosts::generation::GenerationRecord;
+use kvraft_replica::hosts::offline::OfflineLog;
+use kvraft_replica::hosts::replacement::{
+    Refusal, check_command, check_log_is_newest, check_quorum_is_lost,
+};
+use kvraft_replica::hosts::revision_jump::RevisionJump;
 use kvraft_storage::{Identity, MemoryDisk, SegmentLog};
+use kvraft_types::known_bugs::HostBug;
 use kvraft_types::{ClusterId, NodeId, Term};
 
 /// State of a cluster, with its id and term.
@@ -242,7 +242,7 @@ impl<C: SimulatedCore> World<C> {
     ) -> Option<Log> {
         let (history, mut disk) = (self.begin_history(), MemoryDisk::new());
         let identity = Identity { cluster: cluster.unwrap_or(ClusterId(history as u64)), node };
-        let (mut parts, hard_state) = (machine.snapshot(), C::hard_state_in(mark.term)?);
+        let (mut parts, hard_state) = (machine.snapshot(), C::HardState::in_term(mark.term)?);
         SegmentLog::create_empty(&mut disk, identity).expect("the disk is empty");
         OfflineLog::open(disk.handle(), identity, self.log_options())
             .and_then(|log| log.install(mark, hard_state, &mut || Ok(parts.next())))

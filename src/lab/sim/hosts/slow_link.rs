@@ -9,8 +9,8 @@ use super::link::Link;
 use super::world::World;
 use crate::SimulatedCore;
 use crate::properties::PropertyResult;
+use kvraft_kv::protocol::{AdminRequest, Request, Response};
 use kvraft_kv::{Command, Operation, SessionId, SessionStamp};
-use kvraft_protocol::{AdminRequest, Request, Response};
 use kvraft_replica::Event;
 use kvraft_types::RequestId;
 

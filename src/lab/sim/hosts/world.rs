@@ -11,11 +11,11 @@ use super::{ONE_HISTORY, REPLACEMENT};
 use crate::properties::{PropertyResult, freshness, progress, soundness};
 use crate::trace::Trace;
 use crate::{PropertyViolation, Schedule, SimulatedCore};
-use kvraft_known_bugs::EnabledBug;
+use kvraft_kv::protocol::{AdminResult, Request, Response};
 use kvraft_kv::{Command, Operation, Outcome};
-use kvraft_protocol::{AdminResult, Request, Response};
 use kvraft_replica::{Event, Output};
 use kvraft_storage::Identity;
+use kvraft_types::known_bugs::EnabledBug;
 use kvraft_types::{Instant, LogIndex, Random, RequestId, Revision};
 
 /// Time for which two generations may serve although they reach each other.

@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 
 use super::log_model::{Chain, LogModel, Tail};
 use super::{PropertyResult, PropertyViolation, Rule};
-use kvraft_consensus::{Persist, TermAndVote};
+use kvraft_core_api::{Persist, TermAndVote};
 use kvraft_types::{LogIndex, NodeId, Term};
 
 /// Rule that this module checks.

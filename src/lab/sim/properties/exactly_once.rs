@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 
 use super::{PropertyResult, Rule};
-use kvraft_consensus::SignedCommand;
+use kvraft_core_api::SignedCommand;
 use kvraft_kv::auth::Envelope;
 use kvraft_kv::{Command, OperationResult, Outcome, SessionId};
 use kvraft_types::LogIndex;

@@ -6,7 +6,7 @@ use std::hash::{Hash, Hasher};
 
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
-use kvraft_consensus::{Payload, Persist, TermAndVote};
+use kvraft_core_api::{Payload, Persist, TermAndVote};
 use kvraft_types::{LogIndex, Term, WriteId};
 
 /// Hash of an entry and all entries before it.

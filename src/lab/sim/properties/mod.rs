@@ -44,8 +44,9 @@ use bytes::Bytes;
 use crate::Schedule;
 use crate::bug_search::BugSearch;
 use crate::coverage::CoverageEvent;
-use kvraft_consensus::{
-    Configuration, Consensus, Entry, Lie, Payload, Persist, Signer, Status, TermAndVote,
+use kvraft_core_api::{
+    Configuration, Consensus, CoreHardState, Entry, Lie, Payload, Persist, Signer, Status,
+    TermAndVote,
 };
 use kvraft_replica::Observation;
 use kvraft_types::{Instant, LogIndex, NodeId, Term};
@@ -63,7 +64,7 @@ pub fn with_term_and_vote<C: SimulatedCore>(
         seq: persist.seq,
         snapshot: persist.snapshot.clone(),
         discard_log: persist.discard_log,
-        hard_state: persist.hard_state.as_ref().map(C::term_and_vote),
+        hard_state: persist.hard_state.as_ref().map(CoreHardState::term_and_vote),
         truncate_from: persist.truncate_from,
         entries,
     }
@@ -107,7 +108,7 @@ impl<C: SimulatedCore> Properties<C> {
     pub fn created(&mut self, id: NodeId, initial: &Configuration, commands: Vec<Bytes>) {
         let first = std::iter::once(Payload::Configuration(initial.clone()));
         let mut model = LogModel::born(first.chain(commands.into_iter().map(Payload::Command)));
-        model.durable.hard = C::term_and_vote(&C::HardState::default());
+        model.durable.hard = C::HardState::default().term_and_vote();
         model.held = model.durable.clone();
         self.logs.insert(id, model);
     }

@@ -12,9 +12,9 @@ use super::{PropertyResult, Rule};
 use kvraft_etcd_client::Reason;
 use kvraft_grpc::direct::Status;
 use kvraft_kv::version::LARGE_REQUESTS_VERSION;
-use kvraft_limits::Limits;
 use kvraft_requests::Call;
 use kvraft_schema::pb::etcdserverpb as pb;
+use kvraft_types::limits::Limits;
 
 static RULE: Rule = Rule {
     name: "refusals",

@@ -7,7 +7,7 @@
 
 use super::log_model::{Chain, LogModel, Tail};
 use super::{PropertyResult, PropertyViolation, Rule};
-use kvraft_consensus::{Payload, Persist, TermAndVote};
+use kvraft_core_api::{Payload, Persist, TermAndVote};
 use kvraft_types::{LogIndex, NodeId, Term};
 
 /// Rule that this module checks.

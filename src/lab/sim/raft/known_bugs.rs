@@ -3,8 +3,8 @@
 use crate::bug_search::{BugSearch, SNAPSHOTS, plan_for};
 use crate::fault_patterns::FaultPattern;
 use crate::swarm::{Bias, FaultCategory, SimulationOptions, options_for};
-use kvraft_known_bugs::Bug;
-use kvraft_scenario::{self as scenario, Source};
+use kvraft_chaos::scenario::{self as scenario, Source};
+use kvraft_types::known_bugs::Bug;
 
 /// Returns the search plan for `bug`.
 pub(super) fn search_for(bug: Bug) -> BugSearch {

@@ -6,8 +6,8 @@
 
 use crate::properties::log_model::LogModel;
 use crate::properties::{PropertyResult, Rule};
-use kvraft_consensus::Persist;
 use kvraft_consensus::raft::HardState;
+use kvraft_core_api::Persist;
 use kvraft_types::NodeId;
 
 /// Rule that this module checks.

@@ -16,8 +16,8 @@ use crate::format::PRINTER;
 use crate::properties::{Properties, PropertyResult, durability};
 use election_safety::ElectionSafety;
 use kvraft_consensus::raft::{AppendResult, HardState, Message, Raft};
-use kvraft_consensus::{Entry, Persist};
-use kvraft_known_bugs::Bug;
+use kvraft_core_api::{Entry, Persist};
+use kvraft_types::known_bugs::Bug;
 use kvraft_types::{Instant, LogIndex, NodeId, Term};
 
 impl Properties<Raft> {
@@ -108,7 +108,7 @@ impl SimulatedCore for Raft {
     }
 
     fn describe(message: &Message) -> String {
-        PRINTER.raft_message(message)
+        message.describe(PRINTER)
     }
 
     fn is_notable(message: &Message) -> bool {

@@ -10,10 +10,10 @@ use crate::scenario_state::{PendingStep, RollingRestart, SimScenarioRunner};
 use crate::schedule::{OperatorRequest, Target};
 use crate::simulation::{ScheduledEvent, Simulation};
 use kvraft_chaos::Effects;
+use kvraft_chaos::scenario::AdminAction;
 use kvraft_config::Region;
+use kvraft_kv::protocol::Request;
 use kvraft_kv::{Command, Operation};
-use kvraft_protocol::Request;
-use kvraft_scenario::AdminAction;
 use kvraft_types::{NodeId, Revision};
 
 /// Delay before an operator repeats a request.

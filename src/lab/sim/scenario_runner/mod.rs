@@ -1,4 +1,4 @@
-//! The simulated back end of the [interpreter](kvraft_scenario::interpreter).
+//! The simulated back end of the [interpreter](kvraft_chaos::scenario::interpreter).
 //!
 //! The faults are those of [`chaos`](kvraft_chaos), and the links receive them in the same
 //! tables as in real nodes. Operators' requests are repeated until they succeed. The scenario
@@ -21,7 +21,7 @@ use super::properties::{PropertyResult, PropertyViolation};
 use super::scenario_state::{MAX_LAG, SimScenarioRunner};
 use super::simulation::{ScheduledEvent, Simulation};
 use kvraft_chaos::ClusterView;
-use kvraft_scenario::{Command, Observation, Roles};
+use kvraft_chaos::scenario::{Command, Observation, Roles};
 use kvraft_types::{Instant, LogIndex, NodeId};
 
 /// Interval between two observations of the cluster.

@@ -1,10 +1,10 @@
 //! The parts of a scenario that the simulator cannot perform.
 
+use kvraft_chaos::scenario::action::{AdminStep, StepAction};
+use kvraft_chaos::scenario::expectation::Expectation;
+use kvraft_chaos::scenario::trigger::Condition;
+use kvraft_chaos::scenario::{AdminAction, Diagnostic, Scenario, Skipped, Step};
 use kvraft_chaos::{Effects, FaultSpec};
-use kvraft_scenario::action::{AdminStep, StepAction};
-use kvraft_scenario::expectation::Expectation;
-use kvraft_scenario::trigger::Condition;
-use kvraft_scenario::{AdminAction, Diagnostic, Scenario, Skipped, Step};
 
 /// Returns an error for each step without which the scenario makes no sense.
 pub fn unsupported_steps(scenario: &Scenario) -> Vec<Diagnostic> {

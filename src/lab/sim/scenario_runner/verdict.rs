@@ -4,8 +4,8 @@ use crate::SimulatedCore;
 use crate::properties::{PropertyResult, expectation};
 use crate::scenario_state::SimScenarioRunner;
 use crate::simulation::Simulation;
-use kvraft_scenario::expectation::OperationKind;
-use kvraft_scenario::{Answered, ExpectationResult, Finding, evaluate};
+use kvraft_chaos::scenario::expectation::OperationKind;
+use kvraft_chaos::scenario::{Answered, ExpectationResult, Finding, evaluate};
 use kvraft_types::Instant;
 
 impl<C: SimulatedCore> Simulation<C> {

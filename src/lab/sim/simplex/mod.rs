@@ -18,21 +18,23 @@ use crate::coverage::CoverageEvent;
 use crate::format::PRINTER;
 use crate::properties::{Properties, PropertyResult};
 use crate::{Bias, Rule, Schedule, SimulatedCore, SimulationOptions};
-use kvraft_consensus::{Config, Consensus, Entry, Lie, Payload, Persist, SignedCommand, Signer};
-use kvraft_known_bugs::ByzantineBug;
+use kvraft_core_api::{
+    Config, CoreMessage, Entry, Lie, Payload, Persist, SignedCommand, Signer,
+};
 use kvraft_kv::Command;
 use kvraft_simplex::keys::{Keyring, Scheme};
 use kvraft_simplex::liar::Liar;
 use kvraft_simplex::safety::SafetyCheck;
 use kvraft_simplex::{Block, Digest, GENESIS, HardState, Message, Signature, Simplex, Voters};
 use kvraft_types::NodeId;
+use kvraft_types::known_bugs::ByzantineBug;
 
 pub(crate) use schedule::adapt;
 
 /// The votes of the honest nodes allow only one chain.
 pub static SAFE_VOTES: Rule = Rule {
     name: "safe votes",
-    section: "src/store/simplex/lib.rs",
+    section: "src/consensus/simplex/lib.rs",
     says: "an honest node never contradicts itself, a view has at most one notarized block, and a \
            finalized view is neither nullified nor skipped",
 };
@@ -40,7 +42,7 @@ pub static SAFE_VOTES: Rule = Rule {
 /// Evidence is true.
 pub static FAIR_EVIDENCE: Rule = Rule {
     name: "fair evidence",
-    section: "src/store/simplex/evidence.rs",
+    section: "src/consensus/simplex/evidence.rs",
     says: "an honest node accuses only liars",
 };
 
@@ -146,12 +148,12 @@ impl SimulatedCore for Simplex {
             Message::Requests { requests, .. } => requests.iter().map(|it| it.size()).sum(),
             Message::Certificate(certificate) => 72 * certificate.signatures.len(),
             Message::Snapshot { chunk, .. } => chunk.data.len(),
-            other => Simplex::log_bytes(other),
+            other => other.log_bytes(),
         }
     }
 
     fn describe(message: &Message) -> String {
-        PRINTER.simplex_message(message)
+        message.describe(PRINTER)
     }
 
     fn is_notable(message: &Message) -> bool {

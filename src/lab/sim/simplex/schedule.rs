@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::Schedule;
 use crate::schedule::{FaultTrigger, OperatorRequest, SimFault};
-use kvraft_consensus::{FaultModel, Lie};
-use kvraft_limits::Limits;
+use kvraft_core_api::{FaultModel, Lie};
+use kvraft_types::limits::Limits;
 use kvraft_types::{NodeId, Random};
 
 /// Size of a log segment. A node drops a block that does not fit, and certificates make blocks

@@ -6,14 +6,14 @@ use super::*;
 use crate::node::Node;
 use crate::schedule::CrashLoss;
 use crate::{Algorithm, Simulate, SimulationOptions};
-use kvraft_consensus::Configuration;
-use kvraft_known_bugs::EnabledBug;
+use kvraft_core_api::{Consensus, Configuration};
+use kvraft_kv::protocol::{AdminRequest, AdminResult, LeaseRequest, Request, Response};
 use kvraft_kv::version::LATEST_VERSION;
 use kvraft_kv::{Operation, SessionId, SessionStamp};
-use kvraft_protocol::{AdminRequest, AdminResult, LeaseRequest, Request, Response};
 use kvraft_replica::{Event, Output, PeerMessage, RepairVerdict};
 use kvraft_simplex::Statement;
 use kvraft_simplex::block::Header;
+use kvraft_types::known_bugs::EnabledBug;
 use kvraft_types::{Instant, LeaseId, LogIndex, RequestId, Term};
 
 /// Proposer of the first view.

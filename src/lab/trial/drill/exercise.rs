@@ -152,7 +152,7 @@ mod tests {
     use super::*;
     use kvraft_chaos::Injection;
     use kvraft_chaos::{ClusterView, FaultId};
-    use kvraft_consensus::FaultModel;
+    use kvraft_core_api::FaultModel;
     use kvraft_types::NodeId;
 
     #[test]

@@ -6,12 +6,12 @@ use tokio::time::Instant;
 
 use super::exercise::{Exercise, Remedy};
 use super::operator_actions::{OperatorAction, action_from_event};
+use kvraft_chaos::scenario::Step;
+use kvraft_chaos::scenario::action::StepAction;
 use kvraft_chaos::{Fault, NodeSelector};
 use kvraft_config::Address;
 use kvraft_control::{ClusterStatus, ControlError, EventKind, State, SupervisorClient};
-use kvraft_failure::Failure;
-use kvraft_scenario::Step;
-use kvraft_scenario::action::StepAction;
+use kvraft_supervisor::failure::Failure;
 use kvraft_types::{NodeId, Random};
 
 /// Owner of the drill's faults.

@@ -57,7 +57,7 @@ fn is_about(event: &Event, id: FaultId) -> bool {
 mod tests {
     use super::*;
     use kvraft_chaos::{ClusterView, FaultSpec, Injection, NodeFault, NodeSelector};
-    use kvraft_consensus::FaultModel;
+    use kvraft_core_api::FaultModel;
 
     fn fault() -> Fault {
         let spec = FaultSpec::Node { nodes: vec![NodeSelector::Leader], fault: NodeFault::Kill };

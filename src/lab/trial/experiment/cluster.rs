@@ -6,8 +6,8 @@ use crate::node_endpoints::NodeEndpoints;
 use crate::quota::{NoRoom, QuotaGuard};
 use kvraft_config::{Address, ClusterConfig, ClusterDirectory};
 use kvraft_control::{ClusterStatus, SupervisorClient};
-use kvraft_failure::Failure;
 use kvraft_net::login::Login;
+use kvraft_supervisor::failure::Failure;
 
 /// Cluster with a supervisor and at least one running node.
 pub struct RunningCluster {

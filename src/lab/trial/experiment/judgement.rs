@@ -12,10 +12,10 @@ use crate::scenario_summary::ScenarioSummary;
 use crate::statistics::Statistics;
 use crate::summary::Summary;
 use crate::verdict::{TrialRecording, TrialResult, TrialVerdict};
+use kvraft_chaos::scenario::{ExpectationResult, Finding};
 use kvraft_checker::DEFAULT_MAX_STEPS;
 use kvraft_checker::judge::Limits;
 use kvraft_checker::store::{Details, Verdicts, check_history};
-use kvraft_scenario::{ExpectationResult, Finding};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 

@@ -8,7 +8,7 @@ use crate::check::TrialCheck;
 use crate::injected_fault::{InjectedFault, TimedRequest};
 use crate::leader_monitor::Leadership;
 use kvraft_control::ControlError;
-use kvraft_failure::Failure;
+use kvraft_supervisor::failure::Failure;
 use kvraft_supervisor::launch::LaunchError;
 use kvraft_text::units::short_duration;
 

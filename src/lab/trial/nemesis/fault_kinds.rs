@@ -44,7 +44,7 @@ fn check_one(
 mod tests {
     use super::*;
     use kvraft_chaos::catalog::random_faults;
-    use kvraft_engine::Etcd;
+    use kvraft_supervisor::engine::Etcd;
 
     #[test]
     fn etcd_can_take_every_fault_of_its_kinds() {

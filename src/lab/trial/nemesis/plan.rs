@@ -12,10 +12,10 @@ use super::pace::Pace;
 use super::sequences::{KINDS, SEQUENCES, Sequence};
 use kvraft_chaos::FaultSpec;
 use kvraft_chaos::catalog::RandomFault;
+use kvraft_chaos::scenario::action::StepAction;
+use kvraft_chaos::scenario::trigger::Condition;
+use kvraft_chaos::scenario::{AdminAction, Step};
 use kvraft_config::Timings;
-use kvraft_scenario::action::StepAction;
-use kvraft_scenario::trigger::Condition;
-use kvraft_scenario::{AdminAction, Step};
 use kvraft_types::{NodeId, Random};
 
 /// Step with its delay after the start of its round.

@@ -19,9 +19,9 @@ use crate::maintenance::SNAPSHOT_TIMEOUT;
 use crate::step_runner::{RunnerOptions, StepRunner};
 use crate::wording::counted;
 use kvraft_chaos::catalog::RandomFault;
+use kvraft_chaos::scenario::AdminAction;
 use kvraft_config::Address;
 use kvraft_control::{ClusterStatus, ControlError, State};
-use kvraft_scenario::AdminAction;
 use kvraft_types::Random;
 
 const OMISSION_PROBABILITY: f64 = 0.3;

@@ -4,11 +4,11 @@ use std::ops::Range;
 use std::time::Duration;
 
 use kvraft_chaos::link::Policy;
+use kvraft_chaos::scenario::action::{Healed, StepAction};
+use kvraft_chaos::scenario::trigger::{Condition, Moment};
+use kvraft_chaos::scenario::{AdminAction, Step};
 use kvraft_chaos::{FaultSpec, LinkSelector, Links, NodeFault, NodeSelector};
 use kvraft_config::DiskFaultPolicy;
-use kvraft_scenario::action::{Healed, StepAction};
-use kvraft_scenario::trigger::{Condition, Moment};
-use kvraft_scenario::{AdminAction, Step};
 use kvraft_types::{NodeId, Random};
 
 /// Time for which a burst or a compaction waits. A leader that is cut off never answers.

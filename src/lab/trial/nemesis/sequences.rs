@@ -16,10 +16,10 @@ use super::sequence_steps::{
 use crate::maintenance::SNAPSHOT_TIMEOUT;
 use kvraft_chaos::catalog::{Corruption, Damage};
 use kvraft_chaos::link::Policy;
+use kvraft_chaos::scenario::Step;
+use kvraft_chaos::scenario::trigger::Moment;
 use kvraft_chaos::{ClockFault, FaultSpec, Links, NodeFault, NodeSelector};
 use kvraft_config::DiskFaultPolicy;
-use kvraft_scenario::Step;
-use kvraft_scenario::trigger::Moment;
 use kvraft_types::{NodeId, Random};
 
 /// Time in which the reader of each node sends a few reads, even at a low rate.
@@ -370,9 +370,9 @@ fn cut_power_after_failed_sync(voters: &Voters, random: &mut Random) -> Vec<Step
 mod tests {
     use super::*;
     use kvraft_chaos::catalog::random_faults;
+    use kvraft_chaos::scenario::action::StepAction;
     use kvraft_chaos::{ClusterView, FaultId, Injection};
-    use kvraft_consensus::FaultModel;
-    use kvraft_scenario::action::StepAction;
+    use kvraft_core_api::FaultModel;
 
     #[test]
     fn every_fault_has_a_known_name_and_fits_every_size_of_cluster() {

@@ -5,9 +5,9 @@ use std::time::Duration;
 use super::admin_kinds::AdminFaultKind;
 use super::plan::{NemesisPlan, shuffle};
 use super::sequences::{Sequence, Voters};
-use kvraft_scenario::action::{Healed, StepAction};
-use kvraft_scenario::trigger::{Condition, Moment};
-use kvraft_scenario::{AdminAction, Step};
+use kvraft_chaos::scenario::action::{Healed, StepAction};
+use kvraft_chaos::scenario::trigger::{Condition, Moment};
+use kvraft_chaos::scenario::{AdminAction, Step};
 use kvraft_types::Random;
 
 /// Number of sequences before the first random round.

@@ -14,9 +14,9 @@ use super::extra_voter::ExtraVoters;
 use crate::credentials::ClientCredentials;
 use crate::experiment::cluster::RunningCluster;
 use crate::maintenance::{Target, discard_logs};
+use kvraft_chaos::scenario::AdminAction;
 use kvraft_config::Address;
 use kvraft_control::{Action, ClusterStatus, ControlError, SupervisorClient};
-use kvraft_scenario::AdminAction;
 use kvraft_supervisor::rolling_restart::{Rank, RestartOptions, restart_chosen};
 use kvraft_types::NodeId;
 

@@ -8,7 +8,7 @@ use tokio::task::JoinSet;
 
 use crate::history_handle::HistoryHandle;
 use crate::injected_fault::{InjectedFault, TimedRequest};
-use kvraft_scenario::{AdminAction, Step};
+use kvraft_chaos::scenario::{AdminAction, Step};
 
 /// Request in progress. It describes its result, or the reason why it was not done.
 pub(super) type Work = LocalBoxFuture<'static, Result<String, String>>;

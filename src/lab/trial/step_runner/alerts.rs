@@ -8,9 +8,9 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use crate::experiment::TimedMessage;
+use kvraft_chaos::scenario::timeline::{AlertPeriod, Alerts};
 use kvraft_config::Address;
 use kvraft_control::{FiringAlert, MonitoringRequest, SidecarState, SupervisorClient};
-use kvraft_scenario::timeline::{AlertPeriod, Alerts};
 
 /// Prometheus evaluates its rules once a second.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

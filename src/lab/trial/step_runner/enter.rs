@@ -3,7 +3,7 @@
 use std::thread::JoinHandle;
 
 use super::StepRunner;
-use kvraft_scenario::trigger::Condition;
+use kvraft_chaos::scenario::trigger::Condition;
 
 /// Reader of one line. It is a thread of its own, because nothing can cancel its read.
 pub(super) type EnterReader = JoinHandle<()>;

@@ -7,10 +7,10 @@ use crate::disturbances::shortens_leases;
 use crate::history_handle::{ClockFaultGuard, HistoryHandle};
 use crate::injected_fault::InjectedFault;
 use kvraft_chaos::client::ClientInjection;
+use kvraft_chaos::scenario::Step;
+use kvraft_chaos::scenario::action::StepAction;
 use kvraft_chaos::{Fault, FaultId, Injection};
 use kvraft_control::{ControlError, EventKind, SupervisorClient, named_clients};
-use kvraft_scenario::Step;
-use kvraft_scenario::action::StepAction;
 use kvraft_types::NodeId;
 
 /// Number of the latest events that are searched for a fault whose response was lost.

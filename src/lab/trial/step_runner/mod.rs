@@ -1,4 +1,4 @@
-//! The live back end of the [interpreter](kvraft_scenario::interpreter): runs steps on a real
+//! The live back end of the [interpreter](kvraft_chaos::scenario::interpreter): runs steps on a real
 //! cluster, and records what happens meanwhile.
 //!
 //! # What can go wrong
@@ -40,10 +40,10 @@ use super::injected_fault::InjectedFault;
 use super::program_link::ProgramLink;
 use super::scenario_observation::{answered, calls, check_fired, is_ready, leader_of, roles};
 use kvraft_chaos::Fault;
+use kvraft_chaos::scenario::{AdminAction, Command, Interpreter, Observation, Step, Timeline};
 use kvraft_checker::history::History;
 use kvraft_control::named_clients::ClientsStatus;
 use kvraft_control::{ClusterStatus, ControlError, SupervisorClient, named_clients};
-use kvraft_scenario::{AdminAction, Command, Interpreter, Observation, Step, Timeline};
 use kvraft_types::Term;
 
 /// Maximum age of a node's report in the supervisor's status.

@@ -10,9 +10,9 @@ use tokio::time::sleep;
 
 use crate::history_handle::HistoryHandle;
 use crate::leader_monitor::Leadership;
+use kvraft_chaos::scenario::Step;
+use kvraft_chaos::scenario::trigger::{Condition, Moment};
 use kvraft_control::{ClusterStatus, ControlError, NodeClient, NodeState, NodeStatus, Role};
-use kvraft_scenario::Step;
-use kvraft_scenario::trigger::{Condition, Moment};
 use kvraft_types::{NodeId, Term};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);

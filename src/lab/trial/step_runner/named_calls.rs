@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use kvraft_chaos::scenario::calls::{CallOutcome, CallSample};
 use kvraft_control::relay::ClientTraffic;
-use kvraft_scenario::calls::{CallOutcome, CallSample};
 
 /// Returns the calls that have ended between two readings, of which the later is from `time`.
 pub(super) fn samples(

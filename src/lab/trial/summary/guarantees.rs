@@ -12,8 +12,8 @@ use crate::node_exits::NO_CRASH;
 use crate::properties::{FoundViolation, PropertyResult, PropertyStatus, promise};
 use crate::verdict::TrialRecording;
 use crate::wording::counted;
+use kvraft_chaos::scenario::ExpectationResult;
 use kvraft_checker::judge::Property;
-use kvraft_scenario::ExpectationResult;
 
 const RECOVERY: &str = "recovery";
 const ONE_LEADER: &str = "one leader a term";

@@ -13,9 +13,9 @@ use crate::credentials::ClientCredentials;
 use crate::node_endpoints::NodeEndpoints;
 use kvraft_config::replace_file;
 use kvraft_etcd_client::{Client, Error, Kind, Options, Reason};
-use kvraft_failure::Failure;
 use kvraft_kv::auth::{AuthError, ROOT};
 use kvraft_net::login::Login;
+use kvraft_supervisor::failure::Failure;
 
 /// Name of the administrator, and prefix of the names of all other users and of all roles.
 pub const NAME: &str = "kvctl-verify";

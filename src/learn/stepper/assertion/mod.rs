@@ -11,6 +11,7 @@ pub use wasm::catch;
 pub fn catch(work: impl FnOnce()) -> Result<(), String> {
     use std::panic::{AssertUnwindSafe, catch_unwind};
 
-    catch_unwind(AssertUnwindSafe(work))
-        .map_err(|panic| kvraft_record::panic_message(&*panic).unwrap_or_default().to_owned())
+    catch_unwind(AssertUnwindSafe(work)).map_err(|panic| {
+        kvraft_replica::record::panic_message(&*panic).unwrap_or_default().to_owned()
+    })
 }

@@ -1,14 +1,14 @@
 //! One step of a core: its checks and its effects.
 
-use kvraft_consensus::{Effect, Entry, Input, Payload, Role, Status};
-use kvraft_printer::Printer;
+use kvraft_core_api::printer::Printer;
+use kvraft_core_api::{Effect, Entry, Input, Payload, Role, Status};
 use kvraft_types::{LogIndex, NodeId, Term};
 
 use super::{Group, Node};
-use crate::disk::Received;
-use crate::frame::Sentence;
-use crate::properties::Property;
-use crate::stepped_core::{SteppedCore, Transition};
+use crate::stepper::disk::Received;
+use crate::stepper::frame::Sentence;
+use crate::stepper::properties::Property;
+use crate::stepper::stepped_core::{SteppedCore, Transition};
 
 impl<C: SteppedCore> Group<C> {
     /// Steps a core, checks all properties, and executes its effects.

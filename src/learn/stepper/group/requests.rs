@@ -1,18 +1,18 @@
 //! Requests of clients: from their arrival, through a node's state machine, to their answer.
 
 use bytes::Bytes;
-use kvraft_consensus::{Entry, FaultModel, Input, Payload, Proposal};
-use kvraft_known_bugs::Bug;
+use kvraft_core_api::{Entry, FaultModel, Input, Payload, Proposal};
+use kvraft_types::known_bugs::Bug;
 use kvraft_types::{LogIndex, NodeId, RequestId};
 
 use super::Group;
-use crate::clients::{Progress, Request, name};
-use crate::entry_text::content;
-use crate::frame::Sentence;
-use crate::machine::{Applied, Write};
-use crate::properties::Property;
-use crate::signed_write;
-use crate::stepped_core::SteppedCore;
+use crate::stepper::clients::{Progress, Request, name};
+use crate::stepper::entry_text::content;
+use crate::stepper::frame::Sentence;
+use crate::stepper::machine::{Applied, Write};
+use crate::stepper::properties::Property;
+use crate::stepper::signed_write;
+use crate::stepper::stepped_core::SteppedCore;
 
 impl<C: SteppedCore> Group<C> {
     pub fn propose(&mut self, id: NodeId, write: &str) {

@@ -3,14 +3,14 @@
 use std::mem;
 
 use bytes::Bytes;
-use kvraft_consensus::{Payload, Role, TermAndVote};
+use kvraft_core_api::{CoreHardState, Payload, Role, TermAndVote};
 use kvraft_types::{Instant, LogIndex, NodeId};
 
 use super::{Group, Journal, Node};
-use crate::frame::{Frame, MessageView, NodeView, Sentence, node_list};
-use crate::network::Envelope;
-use crate::shorthand::Situation;
-use crate::stepped_core::SteppedCore;
+use crate::stepper::frame::{Frame, MessageView, NodeView, Sentence, node_list};
+use crate::stepper::network::Envelope;
+use crate::stepper::shorthand::Situation;
+use crate::stepper::stepped_core::SteppedCore;
 
 impl<C: SteppedCore> Group<C> {
     /// Describes the changes since the last call.
@@ -50,7 +50,7 @@ impl<C: SteppedCore> Group<C> {
 
     /// Returns a node's log, including what is not on its disk yet.
     #[cfg(test)]
-    pub(crate) fn log(&self, id: NodeId) -> crate::log::Log {
+    pub(crate) fn log(&self, id: NodeId) -> crate::stepper::log::Log {
         self.nodes[&id].disk.effective_log().into_owned()
     }
 
@@ -98,7 +98,7 @@ impl<C: SteppedCore> Group<C> {
     /// Describes what a node would have after a restart.
     pub(crate) fn saved_state(&self, id: NodeId) -> String {
         let disk = &self.nodes[&id].disk;
-        let TermAndVote { term, voted_for } = C::term_and_vote(&disk.hard_state);
+        let TermAndVote { term, voted_for } = disk.hard_state.term_and_vote();
         let vote = voted_for.map(|it| format!("its vote for node {it} in {} {term}", C::TERM_NAME));
         // Without a lasting leader, a node votes on blocks, and not for a node.
         let has_leaders = C::FAULT_MODEL.capabilities().stable_leader;
@@ -139,7 +139,7 @@ fn message_view<C: SteppedCore>(envelope: Envelope<C::Message>) -> MessageView {
 
 fn node_view<C: SteppedCore>(id: NodeId, Node { core, disk, machine, .. }: &Node<C>) -> NodeView {
     let log = disk.effective_log();
-    let TermAndVote { term, voted_for } = C::term_and_vote(&disk.hard_state);
+    let TermAndVote { term, voted_for } = disk.hard_state.term_and_vote();
     let without_write = log.entries.iter().filter(|it| !matches!(it.payload, Payload::Command(_)));
     let on_disk = NodeView {
         id,
@@ -164,7 +164,7 @@ fn node_view<C: SteppedCore>(id: NodeId, Node { core, disk, machine, .. }: &Node
         values: machine.values().texts(),
         durable: status.durable_index,
         is_writing: !disk.writing.is_empty(),
-        members: kvraft_printer::configuration(&status.configuration),
+        members: kvraft_core_api::printer::configuration(&status.configuration),
         progress: peers.map(|(id, peer)| (*id, (peer.match_index, peer.next_index))).collect(),
         ..on_disk
     }

@@ -1,7 +1,7 @@
 //! Forged messages, which scripts send to a core.
 
 use kvraft_consensus::raft::{AppendResult, Message, SnapshotResult};
-use kvraft_consensus::{Entry, Payload};
+use kvraft_core_api::{Entry, Payload};
 use kvraft_types::{LogIndex, Term};
 
 const KINDS: &str = "the message is one of: append TERM PREV-INDEX PREV-TERM INDEX ENTRY-TERM, \

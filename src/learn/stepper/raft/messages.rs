@@ -3,8 +3,8 @@
 use kvraft_consensus::raft::{AppendResult, Message, RecoveryAnswer, SnapshotResult};
 use kvraft_types::{LogIndex, Term};
 
-use crate::entry_text::content;
-use crate::frame::entry_range;
+use crate::stepper::entry_text::content;
+use crate::stepper::frame::entry_range;
 
 /// Number of a message's entries whose content is shown.
 const SHOWN_ENTRIES: usize = 3;

@@ -11,15 +11,15 @@ mod tests;
 
 use bytes::Bytes;
 use kvraft_consensus::raft::{HardState, Message, Raft};
-use kvraft_consensus::{Consensus, Entry, Payload, Role, Status, TermAndVote};
-use kvraft_known_bugs::Bug;
-use kvraft_printer::Printer;
+use kvraft_core_api::printer::Printer;
+use kvraft_core_api::{Consensus, Entry, Payload, Role, Status, TermAndVote};
 use kvraft_types::Instant;
+use kvraft_types::known_bugs::Bug;
 
-use crate::entry_text::content;
-use crate::frame::Sentence;
-use crate::properties::Property;
-use crate::stepped_core::{SteppedCore, Transition};
+use crate::stepper::entry_text::content;
+use crate::stepper::frame::Sentence;
+use crate::stepper::properties::Property;
+use crate::stepper::stepped_core::{SteppedCore, Transition};
 
 /// Known bugs of the log and the replica, which scripts do not run.
 const OUTSIDE_THE_CORE: &[Bug] = &[
@@ -86,7 +86,7 @@ impl SteppedCore for Raft {
     }
 
     fn trace(message: &Message) -> String {
-        Printer::CORE.raft_message(message)
+        message.describe(Printer::CORE)
     }
 
     fn with_write(message: &Message, write: &Bytes) -> Option<Message> {

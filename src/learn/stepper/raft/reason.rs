@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use kvraft_consensus::{Configuration, Refusal};
+use kvraft_core_api::{Configuration, Refusal};
 use kvraft_types::{LogIndex, NodeId, Term};
 
 pub type Nodes = BTreeSet<NodeId>;

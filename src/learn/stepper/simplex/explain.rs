@@ -5,14 +5,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kvraft_consensus::{Effect, Input, Payload, Refusal};
+use kvraft_core_api::{Effect, Input, Payload, Refusal};
 use kvraft_simplex::requests::Request;
 use kvraft_simplex::{Block, Certificate, Digest, Kind, Message, Simplex, Statement, View, Voters};
 use kvraft_types::NodeId;
 
 use super::reason::{Obstacle, Reason};
-use crate::entry_text::{content, write_text};
-use crate::stepped_core::Transition;
+use crate::stepper::entry_text::{content, write_text};
+use crate::stepper::stepped_core::Transition;
 
 type Step<'a> = Transition<'a, Simplex>;
 

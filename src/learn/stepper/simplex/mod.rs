@@ -11,16 +11,16 @@ mod wording;
 mod tests;
 
 use bytes::Bytes;
-use kvraft_consensus::{Consensus, Entry, Payload, Status};
-use kvraft_printer::Printer;
+use kvraft_core_api::printer::Printer;
+use kvraft_core_api::{Consensus, Entry, Payload, Status};
 use kvraft_simplex::{Block, Message, Signature, Simplex, Statement, Vote};
 use kvraft_types::{Instant, NodeId};
 
-use crate::entry_text::{content, write_text};
-use crate::frame::Sentence;
-use crate::properties::Property;
-use crate::signed_write;
-use crate::stepped_core::{SteppedCore, Transition};
+use crate::stepper::entry_text::{content, write_text};
+use crate::stepper::frame::Sentence;
+use crate::stepper::properties::Property;
+use crate::stepper::signed_write;
+use crate::stepper::stepped_core::{SteppedCore, Transition};
 use reason::Reason;
 
 impl SteppedCore for Simplex {
@@ -98,7 +98,7 @@ impl SteppedCore for Simplex {
                 format!("{} [{}]", vote.statement, writes.collect::<Vec<_>>().join(", "))
             }
             Message::Requests { requests, .. } => format!("client requests: {}", requests.len()),
-            other => Printer::CORE.simplex_message(other),
+            other => other.describe(Printer::CORE),
         }
     }
 

@@ -6,7 +6,7 @@ use kvraft_simplex::Statement;
 use kvraft_types::NodeId;
 
 use super::reason::{Obstacle, Reason};
-use crate::frame::{Sentence, node_list};
+use crate::stepper::frame::{Sentence, node_list};
 
 pub fn sentence(reason: &Reason) -> Sentence {
     let detail = |chapter, text: String| Sentence::detail(chapter, text);

@@ -4,7 +4,7 @@ pub mod replay;
 
 use kvraft_types::Random;
 
-use crate::{COMMANDS, Frame, Interpreter, Part, Replayer, Run, Script};
+use crate::stepper::{COMMANDS, Frame, Interpreter, Part, Replayer, Run, Script};
 
 fn run(script: &str) -> Result<Run, String> {
     Script::parse(script).run("test").map_err(|error| error.to_string())

@@ -3,18 +3,18 @@
 use std::collections::BTreeSet;
 use std::fs;
 
-use kvraft_consensus::FaultModel;
+use kvraft_core_api::FaultModel;
 use kvraft_types::NodeId;
 
 use super::decision::Decision;
-use crate::command::Line;
-use crate::execution::{Execution, Usage, join};
-use crate::group::Group;
-use crate::network::Envelope;
-use crate::script::Script;
-use crate::setup::Setup;
-use crate::shorthand::Words;
-use crate::stepped_core::SteppedCore;
+use crate::stepper::command::Line;
+use crate::stepper::execution::{Execution, Usage, join};
+use crate::stepper::group::Group;
+use crate::stepper::network::Envelope;
+use crate::stepper::script::Script;
+use crate::stepper::setup::Setup;
+use crate::stepper::shorthand::Words;
+use crate::stepper::stepped_core::SteppedCore;
 
 pub struct Move<'a, C: SteppedCore> {
     pub setup: Setup,
@@ -166,9 +166,9 @@ impl<O> Examiner<O> {
 
 /// Returns the name and the text of each lesson, challenge and test script of the course.
 pub fn course() -> Vec<(String, String)> {
-    let directories = ["lessons", "challenges", "scripts"].into_iter().map(|kind| {
-        fs::read_dir(format!("{}/../course/{kind}", env!("CARGO_MANIFEST_DIR"))).unwrap()
-    });
+    let directories = ["lessons", "challenges", "scripts"]
+        .into_iter()
+        .map(|kind| fs::read_dir(format!("{}/course/{kind}", env!("CARGO_MANIFEST_DIR"))).unwrap());
     let paths = directories.flatten().map(|file| file.unwrap().path());
     paths.map(|path| (path.display().to_string(), fs::read_to_string(&path).unwrap())).collect()
 }

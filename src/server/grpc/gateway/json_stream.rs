@@ -12,7 +12,7 @@ use tonic::{Code, Status};
 
 use crate::admission::CallPermit;
 use crate::request_body::max_message_bytes;
-use kvraft_limits::Limits;
+use kvraft_types::limits::Limits;
 
 /// Returns the maximum size of a value. The largest message takes two thirds of it in base64.
 pub const fn max_value_bytes(limits: &Limits) -> usize {

@@ -62,7 +62,7 @@ const JSON: &str = "application/json";
 const TEXT: &str = "text/plain; charset=utf-8";
 
 /// Headers that allow a page to read the answers, the same as etcd's. Only pages that the server's
-/// [origin policy](kvraft_observe::origin_policy) accepts reach the gateway.
+/// [origin policy](kvraft_host::observe::origin_policy) accepts reach the gateway.
 const CORS_HEADERS: [(&str, &str); 3] = [
     ("access-control-allow-headers", "accept, content-type, authorization"),
     ("access-control-allow-methods", "POST, GET, OPTIONS, PUT, DELETE"),

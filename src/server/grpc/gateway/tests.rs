@@ -18,9 +18,9 @@ use crate::call_metrics::{CallMetrics, CallTracker};
 use crate::request_body::RequestBody;
 use crate::server::{GrpcLimits, Server};
 use crate::stub_backend;
-use kvraft_limits::Limits;
 use kvraft_net::memory_budget::MemoryBudget;
 use kvraft_schema::pb::etcdserverpb as pb;
+use kvraft_types::limits::Limits;
 
 const BUDGET: usize = 16 << 20;
 

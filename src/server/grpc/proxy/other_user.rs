@@ -16,8 +16,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tonic::body::Body;
 
 use super::{http2_builder, speaks_http2};
+use crate::access::AccessError;
 use crate::status::denied;
-use kvraft_access::AccessError;
 use kvraft_net::local_users::OtherUser;
 use kvraft_net::tls::{MaybeTlsStream, is_native, native_refusal};
 

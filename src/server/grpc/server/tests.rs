@@ -12,8 +12,8 @@ use tokio::task::{JoinHandle, LocalSet};
 use super::*;
 use crate::stub_backend;
 use kvraft_kv::{Answer as Found, KeyValue, Query};
-use kvraft_limits::Limits;
 use kvraft_schema::pb::etcdserverpb as pb;
+use kvraft_types::limits::Limits;
 use kvraft_types::{LeaseId, Revision};
 
 mod frames;

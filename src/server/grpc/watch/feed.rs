@@ -24,14 +24,14 @@ use super::hub::{Hub, WatchRefusal};
 use super::range::{EventFilter, KeyRange};
 use super::watcher::{FeedQueue, SyncState, Watcher};
 use crate::call::TIMEOUT;
-use kvraft_known_bugs::StoreBug;
 use kvraft_kv::store::{HistoryIndex, Position};
 use kvraft_kv::version::HISTORY_VERSION;
 use kvraft_kv::{StateMachine, enabled_bug};
-use kvraft_limits::ledger::Class;
 use kvraft_net::memory_budget::Reservation;
 use kvraft_net::pacer::ROUND_BYTES;
 use kvraft_types::Revision;
+use kvraft_types::known_bugs::StoreBug;
+use kvraft_types::limits::ledger::Class;
 
 /// Maximum number of revisions in a message to a watch that catches up. Same as in etcd.
 const MAX_BATCH_REVISIONS: usize = 1000;

@@ -8,8 +8,8 @@ use super::event::{Event, EventBuffer, EventList, bytes_of, replaced_by};
 use super::index::{Group, Index};
 use super::watcher::Watcher;
 use kvraft_kv::store::{LoggedChange, Store};
-use kvraft_limits::ledger::Class;
 use kvraft_net::memory_budget::{MemoryBudget, Reservation};
+use kvraft_types::limits::ledger::Class;
 
 /// Group with its events. They are `None` if there was no memory, so that it must read them later.
 pub type GroupEvents = (Rc<Group<Watcher>>, Option<Arc<EventList>>);

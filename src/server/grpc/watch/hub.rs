@@ -18,14 +18,14 @@ use super::index::Index;
 use super::range::{EventFilter, KeyRange};
 use super::totals::{HubStats, Totals};
 use super::watcher::{FeedQueue, SyncState, Watcher};
-use kvraft_known_bugs::StoreBug;
 use kvraft_kv::store::{HistoryIndex, Position};
 use kvraft_kv::{StateMachine, enabled_bug};
-use kvraft_limits::Limits;
 use kvraft_net::memory_budget::MemoryBudget;
 use kvraft_net::pacer::Pacer;
 use kvraft_net::sync::lock;
 use kvraft_types::Revision;
+use kvraft_types::known_bugs::StoreBug;
+use kvraft_types::limits::Limits;
 
 /// While the budget is tight, a queue holds only this fraction of its bytes.
 const TIGHT_DIVISOR: usize = 128;

@@ -138,9 +138,9 @@ mod tests {
     use crate::watch::event::{Event, EventBuffer};
     use kvraft_kv::KeyValue;
     use kvraft_kv::store::{KeyVersion, LoggedChange};
-    use kvraft_limits::ledger::Class;
     use kvraft_net::memory_budget::MemoryBudget;
     use kvraft_types::LeaseId;
+    use kvraft_types::limits::ledger::Class;
 
     fn message(sizes: &[usize]) -> WatchMessage {
         let mut events = EventBuffer::default();

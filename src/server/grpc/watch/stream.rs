@@ -17,20 +17,20 @@ use super::feed::{Feed, FeedOutput};
 use super::hub::{Hub, WatchRefusal};
 use super::message::{self, FRAGMENT_BYTES, NO_ID, WatchMessage};
 use super::range::{EventFilter, KeyRange};
+use crate::access::{Access, AccessError, Action, WatchPermit};
 use crate::backend::Backend;
 use crate::response::Framed;
 use crate::status::{self, denied};
-use kvraft_access::{Access, AccessError, Action, WatchPermit};
-use kvraft_known_bugs::StoreBug;
 use kvraft_kv::auth::Requirement;
+use kvraft_kv::protocol::etcd::signed;
 use kvraft_kv::{StateMachine, enabled_bug};
-use kvraft_limits::ledger::Class;
 use kvraft_net::memory_budget::Reservation;
-use kvraft_protocol::etcd::signed;
 use kvraft_schema::pb::etcdserverpb as pb;
 use kvraft_schema::pb::etcdserverpb::watch_create_request::FilterType;
 use kvraft_schema::pb::etcdserverpb::watch_request::RequestUnion;
 use kvraft_types::Revision;
+use kvraft_types::known_bugs::StoreBug;
+use kvraft_types::limits::ledger::Class;
 
 /// Number of waiting answers at which the stream stops reading requests.
 const MAX_PENDING_RESPONSES: usize = 16;

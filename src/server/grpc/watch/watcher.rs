@@ -10,8 +10,8 @@ use tokio::sync::Notify;
 use super::event::EventList;
 use super::range::{EventFilter, KeyRange};
 use kvraft_kv::store::Position;
-use kvraft_limits::Limits;
 use kvraft_types::Revision;
+use kvraft_types::limits::Limits;
 
 /// Source of a watch's changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

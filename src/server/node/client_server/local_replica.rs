@@ -7,11 +7,11 @@ use futures::FutureExt;
 use futures::future::LocalBoxFuture;
 
 use crate::in_flight::{ConnectionShare, InFlightRequests};
-use kvraft_access::LocalReplica;
+use kvraft_grpc::access::LocalReplica;
 use kvraft_grpc::replica_copy::CurrentCopy;
 use kvraft_grpc::watch::Source;
+use kvraft_kv::protocol::{Consistency, Request, Response};
 use kvraft_kv::{Query, StateMachine};
-use kvraft_protocol::{Consistency, Request, Response};
 
 pub struct NodeReplica {
     pub in_flight: Rc<InFlightRequests>,

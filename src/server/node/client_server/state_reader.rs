@@ -22,14 +22,14 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
 use crate::in_flight::{ConnectionShare, InFlightRequests, refused};
-use kvraft_access::{Access, AccessError, Action};
+use kvraft_grpc::access::{Access, AccessError, Action};
 use kvraft_grpc::copy_backend::pace;
 use kvraft_grpc::read_batcher::{ReadBatcher, ReadGroups};
 use kvraft_kv::auth::Requirement;
+use kvraft_kv::protocol::{Consistency, RefusalReason, Request, Response};
 use kvraft_kv::{Query, StateMachine};
 use kvraft_net::memory_budget::SMALL_BYTES;
 use kvraft_net::trace;
-use kvraft_protocol::{Consistency, RefusalReason, Request, Response};
 
 /// Maximum number of answers that are computed at the same time.
 const MAX_CONCURRENT: usize = 2;
@@ -130,8 +130,8 @@ mod tests {
     use super::*;
     use crate::client_server::local_replica::NodeReplica;
     use crate::inbox::Inbox;
-    use kvraft_access::ConnectionAccess;
     use kvraft_consensus::raft::Raft;
+    use kvraft_grpc::access::ConnectionAccess;
     use kvraft_grpc::replica_copy::{CopyPublisher, CurrentCopy, ReplicaCopy};
     use kvraft_kv::{Command, Operation, RangeRequest, SortTarget};
     use kvraft_net::memory_budget::MemoryBudget;

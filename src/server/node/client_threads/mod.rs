@@ -21,9 +21,9 @@ use tokio::task::coop::consume_budget;
 
 use crate::node_parts::{AbortOnDrop, NodeParts, spawn};
 use crate::outbox::{self, Batch, Outbox};
+use crate::peer::WireFormat;
 use crate::replica_link::{BackendSettings, ClientJob, ReplicaJob, ReplicaSide};
 use kvraft_grpc::{Accepted, Server};
-use kvraft_peer::WireFormat;
 use kvraft_storage::Disk;
 use thread::ThreadSetup;
 

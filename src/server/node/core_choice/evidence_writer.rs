@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use kvraft_evidence::keys::PublicKeys;
-use kvraft_evidence::{EvidenceFile, evidence_file};
+use kvraft_control::evidence::keys::PublicKeys;
+use kvraft_control::evidence::{EvidenceFile, evidence_file};
 use kvraft_simplex::Simplex;
 use kvraft_types::NodeId;
 

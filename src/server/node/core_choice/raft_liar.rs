@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use kvraft_consensus::raft::{Message, Raft};
-use kvraft_consensus::{CommandCheck, Config, Lie, Payload, Signer};
+use kvraft_core_api::{CommandCheck, Config, Lie, Payload, Signer};
 use kvraft_kv::{Command, Operation, RequestOp};
 use kvraft_types::NodeId;
 

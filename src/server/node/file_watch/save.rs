@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::{FileWatch, fingerprint, report_added_files, report_set_aside};
-use kvraft_consensus::Consensus;
+use kvraft_core_api::Consensus;
 use kvraft_replica::log_rewrite;
 use kvraft_storage::file_disk::rescue::Replacement;
 use kvraft_storage::file_disk::watch::{Disturbance, check_at_stop, record_stop};

@@ -5,8 +5,8 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use kvraft_config::replace_file;
-use kvraft_evidence::keys::{public_keys_file, secret_key_file};
-use kvraft_hosts::generation::GenerationRecord;
+use kvraft_control::evidence::keys::{public_keys_file, secret_key_file};
+use kvraft_replica::hosts::generation::GenerationRecord;
 use kvraft_storage::file_disk::watch::set_aside;
 
 /// Size above which a file is not kept, in bytes.

@@ -8,10 +8,10 @@ use std::cell::RefCell;
 
 use bytes::Bytes;
 
+use kvraft_kv::protocol::Response;
 use kvraft_kv::{
     Command, OperationResult, Outcome, Refusal, SessionId, SessionStamp, StateMachine,
 };
-use kvraft_protocol::Response;
 use kvraft_simplex::keys::ClientKey;
 
 /// Maximum number of sessions that are kept for later writes.

@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 
-use kvraft_protocol::{RefusalReason, Response};
+use kvraft_kv::protocol::{RefusalReason, Response};
 
 #[derive(Debug, Default)]
 pub struct WriteCounts {

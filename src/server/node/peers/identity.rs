@@ -5,9 +5,9 @@
 
 use super::Peers;
 use crate::hosting::KnownHosts;
+use crate::peer::WireFormat;
 use kvraft_config::{HostPort, PeerEndpoint, PeerUrls};
 use kvraft_net::tls::CertificateInfo;
-use kvraft_peer::WireFormat;
 use kvraft_types::NodeId;
 
 impl<C: WireFormat> Peers<C> {

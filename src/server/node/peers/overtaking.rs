@@ -3,9 +3,9 @@
 //! Such a link holds its messages before they reach the [sender](crate::sender), whose second
 //! connection would let small requests pass a large one. So the same rule applies here.
 
+use crate::peer::WireFormat;
 use kvraft_chaos::link::rate::Rate;
 use kvraft_chaos::link::{Class, Policy};
-use kvraft_peer::WireFormat;
 use kvraft_replica::transport::{is_large_forward, may_overtake};
 use kvraft_types::Instant;
 

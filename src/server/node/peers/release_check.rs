@@ -10,8 +10,8 @@
 use std::time::Duration;
 
 use super::Peers;
+use crate::peer::WireFormat;
 use kvraft_kv::version::LARGE_REQUESTS_VERSION;
-use kvraft_peer::WireFormat;
 use kvraft_replica::PeerMessage;
 use kvraft_types::{Instant, NodeId};
 

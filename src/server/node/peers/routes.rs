@@ -4,17 +4,17 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use super::{Peer, Peers};
+use crate::peer::WireFormat;
 use crate::send_queue::SendQueueLimits;
 use crate::sender::{PeerLink, PeerSender};
 use kvraft_chaos::link::{Link, Policy, set_faults};
 use kvraft_config::{Address, PeerUrls};
-use kvraft_consensus::Configuration;
-use kvraft_discovery::peer_connector::{Reach, is_local};
-use kvraft_evidence::keys::split_key;
-use kvraft_limits::Limits;
+use kvraft_control::evidence::keys::split_key;
+use kvraft_core_api::Configuration;
+use kvraft_host::discovery::peer_connector::{Reach, is_local};
 use kvraft_net::tls::CertificateInfo;
-use kvraft_peer::WireFormat;
 use kvraft_replica::transport::REMOVAL_GRACE;
+use kvraft_types::limits::Limits;
 use kvraft_types::{Instant, NodeId, Random};
 use tokio::task::AbortHandle;
 

@@ -32,11 +32,11 @@ use std::thread::JoinHandle;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use kvraft_config::ignore_not_found;
-use kvraft_consensus::{Consensus, Effect, Input};
-use kvraft_node_files::ring::Ring;
-use kvraft_node_files::spool::{self, KILLED_SPOOL, SPOOL, Spool};
-use kvraft_record::{Header, Record, State, begin_file, digest, write_record};
+use kvraft_core_api::{Consensus, Effect, Input};
+use kvraft_host::node_files::ring::Ring;
+use kvraft_host::node_files::spool::{self, KILLED_SPOOL, SPOOL, Spool};
 use kvraft_replica as replica;
+use kvraft_replica::record::{Header, Record, State, begin_file, digest, write_record};
 use kvraft_types::{ClusterId, Instant, NodeId};
 use write_queue::WriteQueue;
 
@@ -111,7 +111,7 @@ impl Recorder {
         let header = Header {
             cluster: options.cluster,
             node: options.node,
-            build: kvraft_observe::VERSION.into(),
+            build: kvraft_host::observe::VERSION.into(),
             core: String::new(),
             life: unix_nanos(),
             first_step: 0,

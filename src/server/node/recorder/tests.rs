@@ -8,10 +8,10 @@ use bytes::Bytes;
 
 use super::*;
 use kvraft_consensus::raft::Raft;
-use kvraft_consensus::{Config, Configuration, PersistedState, Proposal, SnapshotMetadata};
-use kvraft_node_files::ring;
-use kvraft_record::{Ending, Reader, Replayed, replay};
+use kvraft_core_api::{Config, Configuration, PersistedState, Proposal, SnapshotMetadata};
+use kvraft_host::node_files::ring;
 use kvraft_replica::Recorder as _;
+use kvraft_replica::record::{Ending, Reader, Replayed, replay};
 use kvraft_types::RequestId;
 
 /// Only member of a group, and its recorder.

@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use kvraft_node_files::ring::Ring;
-use kvraft_node_files::spool::{Mark, Part, Spool};
+use kvraft_host::node_files::ring::Ring;
+use kvraft_host::node_files::spool::{Mark, Part, Spool};
 
 /// Maximum number of waiting bytes. A whole file with its checkpoint fits.
 const MAX_QUEUED_BYTES: usize = 64 << 20;

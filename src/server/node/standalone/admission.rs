@@ -6,10 +6,10 @@ use tokio::sync::Mutex;
 
 use super::host::Host;
 use crate::hosting::NodeHandle;
-use kvraft_hosts::admission::plan;
-use kvraft_hosts::{Founder, HostState};
+use kvraft_kv::protocol::{AdminRequest, AdminResult};
 use kvraft_net::tls::Remote;
-use kvraft_protocol::{AdminRequest, AdminResult};
+use kvraft_replica::hosts::admission::plan;
+use kvraft_replica::hosts::{Founder, HostState};
 use kvraft_types::NodeId;
 
 /// Time limit for the change of the configuration.

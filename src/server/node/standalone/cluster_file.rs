@@ -12,7 +12,7 @@ use serde::Deserialize;
 
 use super::HostError;
 use kvraft_config::read_toml;
-use kvraft_node_files::DataError;
+use kvraft_host::node_files::DataError;
 use kvraft_text::units::timestamp;
 use kvraft_types::ClusterId;
 

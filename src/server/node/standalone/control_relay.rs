@@ -6,7 +6,7 @@ use tokio::io::{copy, split, stdin, stdout};
 
 use super::HostError;
 use crate::NodeError;
-use kvraft_node_files::DataDirectory;
+use kvraft_host::node_files::DataDirectory;
 use kvraft_rpc::connect;
 
 /// Relays bytes until either side closes.

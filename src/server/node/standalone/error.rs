@@ -3,7 +3,7 @@
 use std::io;
 
 use crate::{EXIT_CONFIGURATION, NodeError};
-use kvraft_node_files::DataError;
+use kvraft_host::node_files::DataError;
 
 /// Reason why a standalone node cannot start or continue.
 #[derive(Debug, thiserror::Error)]

@@ -13,18 +13,18 @@ use crate::hosting::KnownHosts;
 use kvraft_config::{
     Address, CLIENT_PORT, HostPort, NodeConfig, NodeTls, PEER_PORT, TlsMode, read_toml,
 };
-use kvraft_discovery::PeerSource;
-use kvraft_discovery::contacts::Contacts;
-use kvraft_discovery::peer_list;
-use kvraft_discovery::survey::Surveyor;
-use kvraft_hosts::description::Generation;
-use kvraft_hosts::generation::GenerationRecord;
-use kvraft_hosts::{Description, HostState, enrolment, join};
+use kvraft_host::discovery::PeerSource;
+use kvraft_host::discovery::contacts::Contacts;
+use kvraft_host::discovery::peer_list;
+use kvraft_host::discovery::survey::Surveyor;
+use kvraft_host::node_files::DataDirectory;
+use kvraft_host::node_files::Membership;
 use kvraft_kv::founding_commands;
 use kvraft_kv::version::LATEST_VERSION;
 use kvraft_net::tls::{Credentials, TlsFiles, check_usages, use_for_host};
-use kvraft_node_files::DataDirectory;
-use kvraft_node_files::Membership;
+use kvraft_replica::hosts::description::Generation;
+use kvraft_replica::hosts::generation::GenerationRecord;
+use kvraft_replica::hosts::{Description, HostState, enrolment, join};
 use kvraft_storage::{FileDisk, Identity, SegmentLog};
 use kvraft_text::unix_millis;
 use kvraft_types::ClusterId;
@@ -221,7 +221,7 @@ impl Host {
                  and this host joins them. Without them, run `kvctl cluster recover --data {1} \
                  --host {0}`",
                 self.own,
-                kvraft_advice::quote(&path.to_string())
+                kvraft_text::advice::quote(&path.to_string())
             )));
         }
         match recorded {

@@ -14,11 +14,11 @@ use tokio::sync::watch;
 use super::admission::Admission;
 use super::host::{Host, Removal};
 use crate::hosting::{HostServices, Hosting, NodeHandle};
-use kvraft_discovery::description::{self, read_host};
-use kvraft_hosts::review::{Verdict, foreign_members, review, stays_removed};
-use kvraft_hosts::{Answer, Description, Founder, HostState, MemberState, silent};
+use kvraft_host::discovery::description::{self, read_host};
+use kvraft_kv::protocol::{MemberRequest, Request};
 use kvraft_net::tls::Remote;
-use kvraft_protocol::{MemberRequest, Request};
+use kvraft_replica::hosts::review::{Verdict, foreign_members, review, stays_removed};
+use kvraft_replica::hosts::{Answer, Description, Founder, HostState, MemberState, silent};
 use kvraft_schema::peer_capnp::discovery;
 use kvraft_types::LogIndex;
 
@@ -138,7 +138,7 @@ impl Running {
             return Err("this node is catching up".to_owned());
         }
         let votes =
-            |it: &kvraft_consensus::Configuration| it.voters.contains(&member.membership.node);
+            |it: &kvraft_core_api::Configuration| it.voters.contains(&member.membership.node);
         if !votes(&state.applied) || !votes(&state.status.consensus.configuration) {
             let diagnosis = member.diagnosis.borrow().as_ref().map(|it| format!("; {it}"));
             return Err(format!("this node has no vote{}", diagnosis.unwrap_or_default()));

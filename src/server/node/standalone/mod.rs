@@ -1,6 +1,6 @@
 //! A node on a host of its own, without a supervisor: `kvnode run --peers h1,h2,h3`.
 //!
-//! [`kvraft_hosts`] makes the decisions. This module adds files, sockets and time.
+//! [`kvraft_replica::hosts`] makes the decisions. This module adds files, sockets and time.
 
 mod admission;
 mod cluster_file;
@@ -25,10 +25,10 @@ use super::shutdown::stop_signal;
 use super::{NodeError, core_choice};
 use host::Host;
 use kvraft_config::{in_use, steady_clock};
-use kvraft_hosts::generation::GenerationRecord;
-use kvraft_hosts::review::Verdict;
-use kvraft_node_files::sandbox;
-use kvraft_observe::VERSION;
+use kvraft_host::node_files::sandbox;
+use kvraft_host::observe::VERSION;
+use kvraft_replica::hosts::generation::GenerationRecord;
+use kvraft_replica::hosts::review::Verdict;
 use kvraft_storage::file_disk::rescue;
 use kvraft_types::NodeId;
 use lobby::Lobby;

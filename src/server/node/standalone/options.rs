@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use kvraft_config::node_flags::NodeFlags;
-use kvraft_discovery::PeerSource;
+use kvraft_host::discovery::PeerSource;
 
 /// Protection of a node's ports.
 #[derive(Clone, Debug)]

@@ -34,7 +34,7 @@ impl ClusterConfig {
 mod tests {
     use super::*;
     use crate::{Override, parse_toml};
-    use kvraft_consensus::Algorithm;
+    use kvraft_core_api::Algorithm;
 
     fn config(nodes: u32) -> ClusterConfig {
         ClusterConfig { consensus: Algorithm::Bft, ..ClusterConfig::new(Default::default(), nodes) }

@@ -99,7 +99,7 @@ fn the_limits_on_requests_are_checked() {
     {
         assert!(apply(wrong, &config()).is_err(), "{wrong}");
     }
-    let byzantine = ClusterConfig { consensus: kvraft_consensus::Algorithm::Bft, ..config() };
+    let byzantine = ClusterConfig { consensus: kvraft_core_api::Algorithm::Bft, ..config() };
     assert!(apply("max_txn_ops=129", &byzantine).is_err());
 }
 

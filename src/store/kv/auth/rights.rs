@@ -9,8 +9,8 @@ use crate::{
     KeyValue, Operation, OperationResult, Outcome, Query, RequestOp, ResponseOp, StateMachine,
     Transaction, TransactionResult,
 };
-use kvraft_known_bugs::{AccessBug, EnabledBug};
 use kvraft_types::LeaseId;
+use kvraft_types::known_bugs::{AccessBug, EnabledBug};
 
 /// Maximum number of leases whose keys are checked for one listing. The check runs on the node's
 /// thread, so it must not delay a heartbeat.

@@ -26,7 +26,7 @@ use super::snapshot::{
 use super::state_machine::{StateMachine, StateMachineOptions};
 use super::store::{KeyVersion, RevisionLog, Store, StoredChange};
 use super::version::FIRST_VERSION;
-use kvraft_known_bugs::AccessBug;
+use kvraft_types::known_bugs::AccessBug;
 use kvraft_types::{LeaseId, LogIndex, NodeId, Revision};
 use recent_versions::RecentVersions;
 use records::{alarm, boolean, change, item_ref, member, outcome};

@@ -3,7 +3,7 @@
 use super::history::machine_with_history;
 use super::*;
 use crate::limits::MAX_LEASE_TTL;
-use kvraft_consensus::{Entry, FaultModel, Payload};
+use kvraft_core_api::{Entry, FaultModel, Payload};
 use kvraft_types::Term;
 
 fn grant(id: u64, ttl: u64) -> Operation {

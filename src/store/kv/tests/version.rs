@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::limits::{SESSION_LIMITS, SessionLimits};
-use kvraft_known_bugs::{Bug, EnabledBug};
 use kvraft_types::NodeId;
+use kvraft_types::known_bugs::{Bug, EnabledBug};
 
 fn raise(to: u16) -> Command {
     unstamped(Operation::RaiseVersion { to })

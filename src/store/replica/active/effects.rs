@@ -5,7 +5,7 @@ use crate::repair_responder::ReadRecipient;
 use crate::snapshot_notice::SnapshotNotice;
 use crate::start_barrier::StartBarrier;
 use crate::{Fatal, Observation, Output};
-use kvraft_consensus::{Consensus, Effect, Entry, Input, Payload, Persist};
+use kvraft_core_api::{Consensus, Effect, Entry, Input, Payload, Persist};
 use kvraft_kv::auth::EntryResult;
 use kvraft_storage::{Disk, LogEvent};
 

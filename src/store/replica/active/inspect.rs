@@ -5,7 +5,7 @@ use crate::latency_samples::Samples;
 use crate::pending::PendingRequest;
 use crate::status::{CorePosition, TracedRequest};
 use crate::{Observation, RepairStatus, ReplicaStatus};
-use kvraft_consensus::{Checkpoint, Consensus};
+use kvraft_core_api::{Checkpoint, Consensus};
 use kvraft_kv::StateMachine;
 use kvraft_storage::{Disk, salvage};
 use kvraft_types::{LeaseId, RequestId, Revision};

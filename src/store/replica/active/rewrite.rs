@@ -1,7 +1,7 @@
 //! Memory from which an active replica can [write its log again](crate::log_rewrite).
 
 use super::ActiveReplica;
-use kvraft_consensus::Consensus;
+use kvraft_core_api::Consensus;
 use kvraft_storage::rewrite::{Base, keep_entries_after, rewrite};
 use kvraft_storage::{Disk, LogError};
 

@@ -17,11 +17,11 @@ use std::time::Duration;
 use crate::context::Context;
 use crate::pending::stamp_and_caller;
 use crate::transport::{is_large, write_allowance};
-use kvraft_consensus::Consensus;
-use kvraft_known_bugs::HostBug;
+use kvraft_core_api::Consensus;
 use kvraft_kv::SessionStamp;
 use kvraft_kv::auth::Caller;
-use kvraft_protocol::Request;
+use kvraft_kv::protocol::Request;
+use kvraft_types::known_bugs::HostBug;
 use kvraft_types::{Instant, NodeId, RequestId, Term};
 
 /// Maximum number of writes that are remembered. Further ones are forwarded like small ones.

@@ -31,7 +31,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
-use kvraft_consensus::{Entry, Payload, Persist};
+use kvraft_core_api::{Entry, Payload, Persist};
 use kvraft_kv::auth::{Caller, Envelope};
 use kvraft_kv::{Command, SessionId, SessionStamp};
 use kvraft_types::{LogIndex, Term};

@@ -1,7 +1,7 @@
 //! First step of the repair of a log that has [lost its end](kvraft_storage::lost_end).
 //!
 //! The replica cannot ask for single entries, because it does not know what it has lost. It keeps
-//! the readable beginning of its log, and starts a core that [recovers](Consensus::after_loss).
+//! the readable beginning of its log, and starts a core that [recovers](CoreHardState::after_loss).
 //!
 //! That [sets aside](kvraft_storage::set_aside) whatever lies behind the damage, which may be the
 //! last copy if other nodes are damaged too. So the replica changes no file before it has heard
@@ -20,10 +20,10 @@ use std::collections::BTreeSet;
 
 use super::{FOUNDING, RepairingReplica};
 use crate::{Output, PeerMessage, RepairVerdict};
-use kvraft_consensus::roster::Roster;
-use kvraft_consensus::{Consensus, Entry, Payload, ToBytes};
-use kvraft_known_bugs::RepairBug;
+use kvraft_core_api::roster::Roster;
+use kvraft_core_api::{Consensus, CoreHardState, CoreMessage, Entry, Payload, ToBytes};
 use kvraft_storage::{Disk, LogError, lost_end, snapshot_repair};
+use kvraft_types::known_bugs::RepairBug;
 use kvraft_types::{LogIndex, NodeId, Term};
 
 /// Index that no log reaches, and that a transport still carries.
@@ -43,7 +43,7 @@ pub(crate) struct LostEnd {
 impl LostEnd {
     /// Fails with `error` if the core cannot recover.
     pub fn new<C: Consensus>(error: LogError, last: &C::HardState) -> Result<LostEnd, LogError> {
-        let Some(hard_state) = C::after_loss(last) else { return Err(error) };
+        let hard_state = last.after_loss();
         let hard_state = hard_state.to_bytes();
         let (asked, intact) = Default::default();
         Ok(LostEnd { error, hard_state, asked, intact, has_heard_leader: false })
@@ -66,7 +66,7 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
     pub(super) fn note_running_core(&mut self, peer: NodeId, message: &C::Message) {
         let is_voter = self.newest_configuration().voters.contains(&peer);
         let Some(lost) = &mut self.lost_end else { return };
-        lost.has_heard_leader |= C::is_from_leader(message);
+        lost.has_heard_leader |= message.is_from_leader();
         if !is_voter {
             return;
         }

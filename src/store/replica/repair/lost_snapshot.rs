@@ -28,10 +28,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{FOUNDING, REQUEST_BATCH};
-use kvraft_consensus::{Entry, Payload, SnapshotMetadata};
-use kvraft_known_bugs::{EnabledBug, RepairBug};
+use kvraft_core_api::{Entry, Payload, SnapshotMetadata};
 use kvraft_storage::snapshot_repair::{self, UnusableSnapshot};
 use kvraft_storage::{Disk, LogError, Recovered, SegmentLog};
+use kvraft_types::known_bugs::{EnabledBug, RepairBug};
 use kvraft_types::{LogIndex, NodeId, Term};
 
 /// Term of the founding entry.

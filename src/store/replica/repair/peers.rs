@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use super::RepairingReplica;
-use kvraft_consensus::Consensus;
+use kvraft_core_api::Consensus;
 use kvraft_storage::Disk;
 use kvraft_types::NodeId;
 

@@ -4,9 +4,9 @@ use super::RepairingReplica;
 use crate::repair_decision::{Gap, Peers, RepairAction};
 use crate::snapshot_notice::{Replacement, SnapshotNotice};
 use crate::{Output, PeerMessage, RepairVerdict};
-use kvraft_consensus::{Consensus, SnapshotChunk, SnapshotMetadata};
-use kvraft_known_bugs::RepairBug;
+use kvraft_core_api::{Consensus, SnapshotChunk, SnapshotMetadata};
 use kvraft_storage::Disk;
+use kvraft_types::known_bugs::RepairBug;
 use kvraft_types::{LogIndex, NodeId, Term};
 
 impl<C: Consensus, D: Disk> RepairingReplica<C, D> {

@@ -2,8 +2,8 @@
 
 use super::RepairingReplica;
 use crate::{RepairStatus, ReplicaStatus};
-use kvraft_consensus::Consensus;
-use kvraft_protocol::{RefusalReason, Response};
+use kvraft_core_api::Consensus;
+use kvraft_kv::protocol::{RefusalReason, Response};
 use kvraft_storage::{Disk, salvage};
 
 impl<C: Consensus, D: Disk> RepairingReplica<C, D> {

@@ -7,10 +7,10 @@ use crate::repair_responder::RepairResponder;
 use crate::snapshot_fetch::SnapshotFetch;
 use crate::snapshot_notice::{Notices, SnapshotNotice};
 use crate::{Options, Output};
-use kvraft_consensus::{Consensus, ToBytes};
-use kvraft_known_bugs::RepairBug;
+use kvraft_core_api::{Consensus, CoreHardState, ToBytes};
 use kvraft_storage::{Disk, LogError, Recovered, SegmentLog, salvage};
 use kvraft_types::Instant;
+use kvraft_types::known_bugs::RepairBug;
 
 impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
     /// Starts to repair `log`.
@@ -41,11 +41,10 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
         let Recovered { snapshot, configurations, log_start, term_runs, hard_state, .. } =
             recovered;
         let hard_state = C::HardState::from_bytes(&hard_state).unwrap_or_default();
-        let (term, index) = C::committed_in(&hard_state);
+        let (term, index) = hard_state.committed();
         let lost_end = lost_end.map(|error| LostEnd::new::<C>(error, &hard_state)).transpose()?;
         let mut responder = RepairResponder::new(&options.consensus);
-        responder.has_lost_entries =
-            lost_end.is_some() || C::after_loss(&hard_state) == Some(hard_state);
+        responder.has_lost_entries = lost_end.is_some() || hard_state.after_loss() == hard_state;
         let mut repairing = RepairingReplica {
             id: options.consensus.id,
             responder,

@@ -3,9 +3,9 @@
 use super::*;
 use crate::context::Context;
 use kvraft_config::quota::Quota;
-use kvraft_consensus::{Entry, Input, Payload, Refusal};
+use kvraft_core_api::{Entry, Input, Payload, Refusal};
+use kvraft_kv::protocol::AdminResult;
 use kvraft_kv::version::LATEST_VERSION;
-use kvraft_protocol::AdminResult;
 
 /// Returns the context of node 1, which leads three voters at this version of the state machine.
 pub fn leader(version: u16) -> Context<Raft> {

@@ -23,7 +23,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::Replica;
-use kvraft_consensus::Consensus;
+use kvraft_core_api::Consensus;
 use kvraft_storage::Disk;
 use kvraft_types::{Instant, NodeId};
 

@@ -12,8 +12,8 @@ use crate::error::LogError;
 use crate::io_chain::{BlockRead, Purpose};
 use crate::snapshot_file::{BlockChecksums, SnapshotFile};
 use crate::snapshot_format::{Item, SnapshotDamage, SnapshotDecoder};
-use kvraft_consensus::{SnapshotChunk, SnapshotMetadata};
-use kvraft_known_bugs::RepairBug;
+use kvraft_core_api::{SnapshotChunk, SnapshotMetadata};
+use kvraft_types::known_bugs::RepairBug;
 use kvraft_types::{ClusterId, LogIndex, NodeId};
 
 /// Position of the background check. At most one of its reads is in flight.

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::snapshots::parts;
 use super::*;
 use crate::snapshot_format::SnapshotEncoder;
-use kvraft_consensus::{SnapshotChunk, SnapshotMetadata};
+use kvraft_core_api::{SnapshotChunk, SnapshotMetadata};
 
 /// One write, and the events until the next one.
 #[derive(Clone, Debug, Default)]

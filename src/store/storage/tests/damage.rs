@@ -4,7 +4,7 @@ use bytes::BytesMut;
 
 use super::*;
 use crate::format::*;
-use kvraft_known_bugs::{Bug, EnabledBug};
+use kvraft_types::known_bugs::{Bug, EnabledBug};
 
 /// Returns offset, length, kind and index of each record in a segment, without the zeros behind
 /// them.

@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::format::*;
 use crate::snapshot_format::SnapshotEncoder;
-use kvraft_consensus::SnapshotMetadata;
+use kvraft_core_api::SnapshotMetadata;
 
 fn hex(bytes: &[u8]) -> String {
     let lines: Vec<String> = bytes.chunks(16).map(hex::encode).collect();

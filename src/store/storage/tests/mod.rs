@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::*;
-use kvraft_consensus::{Configuration, Entry, Payload, Persist, ToBytes};
+use kvraft_core_api::{Configuration, Entry, Payload, Persist, ToBytes};
 use kvraft_types::{ClusterId, Instant, LogIndex, NodeId, Term, WriteId};
 
 mod crash_model;
@@ -46,7 +46,7 @@ fn tiny() -> LogOptions {
         zero_ahead_bytes: 256,
         index_spacing_bytes: 600,
         idle_mark_after: Duration::from_millis(100),
-        bugs: kvraft_known_bugs::EnabledBug::none(),
+        bugs: kvraft_types::known_bugs::EnabledBug::none(),
     }
 }
 

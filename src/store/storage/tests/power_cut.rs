@@ -8,7 +8,7 @@
 
 use super::crash_model::*;
 use super::*;
-use kvraft_known_bugs::{Bug, EnabledBug};
+use kvraft_types::known_bugs::{Bug, EnabledBug};
 
 fn workload() -> Vec<Action> {
     let write = |i: u64| Action {

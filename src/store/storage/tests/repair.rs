@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use super::crash_model::*;
 use super::*;
 use crate::format::*;
-use kvraft_consensus::SnapshotMetadata;
+use kvraft_core_api::SnapshotMetadata;
 
 fn now() -> Instant {
     Instant::from_millis(1)

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::rewrite::{Base, durable_end, keep_entries_after, rewrite};
-use kvraft_consensus::SnapshotMetadata;
+use kvraft_core_api::SnapshotMetadata;
 
 const NOW: Instant = Instant::from_millis(1000);
 

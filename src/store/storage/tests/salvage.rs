@@ -7,7 +7,7 @@ use crate::lost_end::{self, give_up};
 use crate::memory_disk::replace_file;
 use crate::salvage::{EntryId, Salvage, noted_end};
 use crate::set_aside::{MAX_REPAIRS, is_set_aside};
-use kvraft_known_bugs::{EnabledBug, RepairBug};
+use kvraft_types::known_bugs::{EnabledBug, RepairBug};
 
 const COMMANDS: u64 = 30;
 const LAST: EntryId = (Term(1), LogIndex(COMMANDS + 1));

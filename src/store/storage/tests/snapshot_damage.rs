@@ -8,7 +8,7 @@ use crate::snapshot_format::snapshot_name;
 use crate::snapshot_repair::{
     check_next_piece, check_whole, damage, is_checking, rewind, take_damage,
 };
-use kvraft_consensus::SnapshotMetadata;
+use kvraft_core_api::SnapshotMetadata;
 
 const NOW: Instant = Instant::from_millis(1);
 const INDEX: LogIndex = LogIndex(20);

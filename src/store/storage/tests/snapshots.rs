@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::*;
 use crate::snapshot_format::*;
-use kvraft_consensus::{SnapshotChunk, SnapshotMetadata};
+use kvraft_core_api::{SnapshotChunk, SnapshotMetadata};
 
 fn now() -> Instant {
     Instant::from_millis(1)

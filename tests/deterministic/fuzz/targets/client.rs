@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use capnp::message::{Builder, ReaderOptions};
 use capnp::serialize;
-use kvraft_protocol::{
+use kvraft_kv::protocol::{
     Consistency, LeaseRequest, MemberRefusal, MemberRequest, MemberResult, RefusalReason, Request,
     Response,
 };

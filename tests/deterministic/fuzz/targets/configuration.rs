@@ -1,7 +1,7 @@
 //! Target: a configuration from a log entry or from the header of a snapshot.
 
-use kvraft_codec::{decode_configuration, encode_configuration};
-use kvraft_consensus::Configuration;
+use kvraft_core_api::Configuration;
+use kvraft_storage::codec::{decode_configuration, encode_configuration};
 use kvraft_types::NodeId;
 
 pub fn run(data: &[u8]) {

@@ -28,8 +28,10 @@ fn expand(input: &[u8]) -> Vec<u8> {
 }
 
 pub fn run(input: &[u8]) {
-    let _ = kvraft_etcd_snapshot::read(Cursor::new(input));
-    let Ok((machine, _)) = kvraft_etcd_snapshot::read(Cursor::new(expand(input))) else { return };
+    let _ = kvraft_grpc::etcd_snapshot::read(Cursor::new(input));
+    let Ok((machine, _)) = kvraft_grpc::etcd_snapshot::read(Cursor::new(expand(input))) else {
+        return;
+    };
     assert_eq!(machine.state_hash(), machine.recompute_state_hash());
     let mut restore = machine.restore();
     machine.snapshot().for_each(|part| restore.take(&part).expect("a node accepts each part"));
@@ -41,7 +43,8 @@ pub fn samples() -> Vec<Vec<u8>> {
         let used = |page: &[u8]| page.iter().rposition(|byte| *byte != 0).map_or(0, |at| at + 1);
         let pages: Vec<_> = file.chunks_exact(PAGE_BYTES).map(|page| &page[..used(page)]).collect();
         let sample = pages.join(&SEPARATOR);
-        kvraft_etcd_snapshot::read(Cursor::new(expand(&sample))).expect("a sample is well-formed");
+        kvraft_grpc::etcd_snapshot::read(Cursor::new(expand(&sample)))
+            .expect("a sample is well-formed");
         sample
     };
     vec![

@@ -1,6 +1,6 @@
 //! Scripts of lessons, which anybody can put into a link.
 
-use kvraft_course::{catalog, run_script};
+use kvraft_learn::course::{catalog, run_script};
 
 /// Words after which a property may break: a rule is off, a node lies, or a state is given.
 const EXCUSES: [&str; 5] = ["bug=", "lie", "forge", "logs=", "reads="];

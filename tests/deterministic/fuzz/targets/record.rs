@@ -3,15 +3,22 @@
 //! regular result of a replay.
 
 use kvraft_consensus::raft::Raft;
-use kvraft_consensus::{Config, Configuration, Consensus, Input, PersistedState, SnapshotMetadata};
-use kvraft_record::{
-    CORE, Header, Reader, Record, State, begin_file, block, digest, replay, write_record,
+use kvraft_core_api::{Config, Configuration, Consensus, Input, PersistedState, SnapshotMetadata};
+use kvraft_replica::record::{
+    Header, Reader, Record, State, begin_file, block, digest, replay, write_record,
 };
 use kvraft_types::{ClusterId, Instant, LogIndex, NodeId, Term};
 
 fn header() -> Header {
     let (cluster, node) = (ClusterId(7), NodeId(1));
-    Header { cluster, node, build: String::new(), core: CORE.into(), life: 1, first_step: 0 }
+    Header {
+        cluster,
+        node,
+        build: String::new(),
+        core: Raft::FINGERPRINT.into(),
+        life: 1,
+        first_step: 0,
+    }
 }
 
 pub fn run(data: &[u8]) {

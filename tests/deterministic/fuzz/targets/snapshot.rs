@@ -2,7 +2,7 @@
 //! whose length is the first byte.
 
 use bytes::Bytes;
-use kvraft_consensus::{Configuration, SnapshotMetadata};
+use kvraft_core_api::{Configuration, SnapshotMetadata};
 use kvraft_storage::snapshot_format::{
     Item, SnapshotDecoder, SnapshotEncoder, parse_snapshot_name,
 };

@@ -12,15 +12,15 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use kvraft_consensus::raft::{AppendResult, Message, Raft, ReadContext, SnapshotResult};
-use kvraft_consensus::{
-    Checkpoint, Config, Configuration, Consensus, Effect, Entry, Input, Lease, MembershipChange,
-    Payload, Proposal, Role, SnapshotChunk, SnapshotMetadata,
+use kvraft_core_api::{
+    Checkpoint, Config, Configuration, Consensus, CoreMessage, Effect, Entry, Input, Lease,
+    MembershipChange, Payload, Proposal, Role, SnapshotChunk, SnapshotMetadata,
 };
 use kvraft_types::{Instant, LogIndex, NodeId, RequestId, Term};
 
 use super::script::Script;
 use crate::core_disk::{Disk, Snapshot};
-use kvraft_stepper::log::Log;
+use kvraft_learn::stepper::log::Log;
 
 pub fn run(data: &[u8]) {
     run_script(data);
@@ -217,7 +217,7 @@ impl FuzzedNode {
                     self.disk.effective_log();
                 }
                 Effect::Send { message, after, .. } => {
-                    let _ = Raft::log_bytes(&message);
+                    let _ = message.log_bytes();
                     let asked = self.disk.writing.back().map_or(after, |write| Some(write.seq));
                     assert!(after <= asked, "a message waits for a write that was never requested");
                 }

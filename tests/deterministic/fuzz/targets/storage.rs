@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use kvraft_consensus::raft::HardState;
-use kvraft_consensus::{Configuration, Entry, Payload, Persist};
+use kvraft_core_api::{Configuration, Entry, Payload, Persist};
 use kvraft_storage::format::{
     EntryKind, GroupEncoder, RecordKind, Salt, SegmentHeader, Summary, segment_name,
 };

@@ -12,7 +12,7 @@ use super::{
     NodeBehaviour, NodeFault, RandomFault, Symptom,
 };
 use crate::{FaultSpec, InvalidFault, NodeSelector};
-use kvraft_consensus::{Algorithm, Lie};
+use kvraft_core_api::{Algorithm, Lie};
 use kvraft_types::{NodeId, Random};
 
 pub(super) static DESCRIPTION: FaultDescription = FaultDescription {

@@ -37,7 +37,7 @@ use strum::{IntoStaticStr, VariantArray};
 
 use crate::{ClockFault, FaultSpec, InvalidFault};
 use kvraft_config::DiskFaultPolicy;
-use kvraft_consensus::Lie;
+use kvraft_core_api::Lie;
 
 pub use corrupt::{Corruption, Damage, LogFile};
 pub use crash_loop::CrashLoop;

@@ -1,6 +1,6 @@
 use super::*;
 use crate::{ClusterView, FaultId, Injection};
-use kvraft_consensus::FaultModel;
+use kvraft_core_api::FaultModel;
 use kvraft_types::{NodeId, Random};
 
 #[test]

@@ -11,7 +11,7 @@ use crate::{
     ClusterProgress, ClusterView, Fault, FaultId, FaultSpec, Flap, Injection, NodeSelector,
     select_nodes,
 };
-use kvraft_consensus::FaultModel;
+use kvraft_core_api::FaultModel;
 use kvraft_types::NodeId;
 
 /// Request for one fault that affects clients. Its parts share an id, and end together.

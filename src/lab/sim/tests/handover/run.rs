@@ -4,15 +4,15 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use kvraft_chaos::link::Policy;
-use kvraft_consensus::Consensus;
 use kvraft_consensus::raft::Raft;
-use kvraft_known_bugs::{EnabledBug, PeerBug};
+use kvraft_core_api::Consensus;
+use kvraft_kv::protocol::{Request, Response};
 use kvraft_kv::{Command, Operation};
-use kvraft_protocol::{Request, Response};
 use kvraft_replica::Event;
 use kvraft_sim::script::{Script, ScriptEvent};
 use kvraft_sim::simulation::Simulation;
 use kvraft_sim::{RunSettings, Schedule};
+use kvraft_types::known_bugs::{EnabledBug, PeerBug};
 use kvraft_types::{Instant, Random, RequestId, Term};
 
 use crate::pattern::{Load, Pattern};

@@ -7,8 +7,8 @@ use super::members::{Members, failed};
 use kvraft_config::etcd::EtcdSettings;
 use kvraft_control::ClusterStatus;
 use kvraft_etcd_client::{Kind, Reason, pb};
-use kvraft_failure::Failure;
-use kvraft_protocol::KeyValueClient;
+use kvraft_kv::protocol::KeyValueClient;
+use kvraft_supervisor::failure::Failure;
 use kvraft_text::units::short_size;
 
 /// Largest quota that a drill fills. Each member writes twice as much to its disk.

@@ -19,7 +19,7 @@ use kvraft_chaos::{FaultSpec, Injection, NodeFault, NodeSelector};
 use kvraft_config::etcd::{data_directory, has_log};
 use kvraft_config::ignore_not_found;
 use kvraft_control::{Action, SupervisorClient};
-use kvraft_failure::Failure;
+use kvraft_supervisor::failure::Failure;
 use kvraft_supervisor::launch::with_leader;
 use kvraft_types::{NodeId, Random};
 

@@ -6,7 +6,7 @@ use crate::credentials::ClientCredentials;
 use kvraft_config::ClusterDirectory;
 use kvraft_control::{ClusterStatus, State, SupervisorClient};
 use kvraft_etcd_client::{Client, Error, Options};
-use kvraft_failure::Failure;
+use kvraft_supervisor::failure::Failure;
 
 /// Time limit for a call, which may defragment a database or write a large value.
 const CALL_TIMEOUT: Duration = Duration::from_secs(15);

@@ -24,12 +24,12 @@ use crate::experiment::{End, ExperimentError, FaultLog, Faults, STAGE_LIMIT, Tim
 use crate::healing::check_healing;
 use crate::history_handle::HistoryHandle;
 use crate::injected_fault::InjectedFault;
-use kvraft_advice::Command;
 use kvraft_chaos::catalog::LastingChange;
 use kvraft_config::ClusterDirectory;
-use kvraft_failure::Failure;
-use kvraft_protocol::KeyValueClient;
+use kvraft_kv::protocol::KeyValueClient;
 use kvraft_supervisor::consent::Consent;
+use kvraft_supervisor::failure::Failure;
+use kvraft_text::advice::Command;
 use kvraft_types::Random;
 
 /// Key that fills the quota, and with which a repair is tested.

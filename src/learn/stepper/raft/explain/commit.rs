@@ -1,8 +1,8 @@
 //! Reasons why a node commits entries, or why a leader does not.
 
 use kvraft_consensus::raft::{AppendResult, Message, SnapshotResult};
-use kvraft_consensus::{Configuration, Input, Role};
-use kvraft_known_bugs::Bug;
+use kvraft_core_api::{Configuration, Input, Role};
+use kvraft_types::known_bugs::Bug;
 use kvraft_types::{LogIndex, NodeId};
 
 use super::super::reason::{Commit, Entries, Extent, Tally};

@@ -1,7 +1,7 @@
 //! Reasons for timeouts, votes and new roles.
 
 use kvraft_consensus::raft::Message;
-use kvraft_consensus::{Input, Role};
+use kvraft_core_api::{Input, Role};
 use kvraft_types::NodeId;
 
 use super::super::reason::{Ballot, Election, LastEntry, Loyalty, Objection, Tally, Trigger};

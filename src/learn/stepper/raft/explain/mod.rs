@@ -9,15 +9,15 @@ mod read;
 mod replication;
 
 use kvraft_consensus::raft::{Message, Raft, SnapshotResult, quorum};
-use kvraft_consensus::{Configuration, Effect, Input, Refusal, Role};
-use kvraft_known_bugs::Bug;
+use kvraft_core_api::{Configuration, Effect, Input, Refusal, Role};
 use kvraft_types::NodeId;
+use kvraft_types::known_bugs::Bug;
 
 use super::reason::{
     Commit, Election, Nodes, Other, Part, Pending, Read, Reason, Replication, Snapshot, Tally,
 };
-use crate::entry_text::content;
-use crate::stepped_core::Transition;
+use crate::stepper::entry_text::content;
+use crate::stepper::stepped_core::Transition;
 
 type Step<'a> = Transition<'a, Raft>;
 

@@ -1,9 +1,9 @@
 //! Reasons why a node holds a read, or may answer it.
 
 use kvraft_consensus::raft::{Message, quorum};
-use kvraft_consensus::{Input, Role};
-use kvraft_known_bugs::Bug;
+use kvraft_core_api::{Input, Role};
 use kvraft_types::LogIndex;
+use kvraft_types::known_bugs::Bug;
 
 use super::super::reason::{Confirmation, Read};
 use super::{Step, has_committed_own_entry};

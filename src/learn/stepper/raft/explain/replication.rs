@@ -1,8 +1,8 @@
 //! Reasons for a follower's handling of entries, and for the leader's handling of its answer.
 
 use kvraft_consensus::raft::{AppendResult, Message};
-use kvraft_consensus::{Effect, Role};
-use kvraft_known_bugs::Bug;
+use kvraft_core_api::{Effect, Role};
+use kvraft_types::known_bugs::Bug;
 use kvraft_types::{LogIndex, NodeId, Term};
 
 use super::super::reason::{Entries, Match, Mismatch, Replication, Rest};

@@ -3,15 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kvraft_consensus::raft::{AppendResult, Message, Raft, SnapshotResult};
-use kvraft_consensus::{Configuration, Consensus, Role, Status};
-use kvraft_known_bugs::Bug;
+use kvraft_core_api::{Configuration, Consensus, Role, Status};
+use kvraft_types::known_bugs::Bug;
 use kvraft_types::{Instant, LogIndex, NodeId, Term};
 
 use super::super::reason::{Ballot, LastEntry, Loyalty, Nodes, Reason};
-use crate::log::Log;
-use crate::network::Envelope;
-use crate::tests::decision::Decision;
-use crate::tests::replay::{Move, Oracle};
+use crate::stepper::log::Log;
+use crate::stepper::network::Envelope;
+use crate::stepper::tests::decision::Decision;
+use crate::stepper::tests::replay::{Move, Oracle};
 
 const SHORTEST_TIMEOUT_MILLIS: u128 = 150;
 

@@ -7,15 +7,15 @@ mod sufficiency;
 use std::collections::BTreeSet;
 
 use kvraft_consensus::raft::Raft;
-use kvraft_consensus::{Consensus, MembershipChange, Role};
-use kvraft_known_bugs::{Bug, EnabledBug};
+use kvraft_core_api::{Consensus, MembershipChange, Role};
+use kvraft_types::known_bugs::{Bug, EnabledBug};
 use kvraft_types::{NodeId, Random};
 
 use super::OUTSIDE_THE_CORE;
-use crate::group::Group;
-use crate::network::Selection;
-use crate::setup::Setup;
-use crate::tests::replay::{Examiner, Move, course};
+use crate::stepper::group::Group;
+use crate::stepper::network::Selection;
+use crate::stepper::setup::Setup;
+use crate::stepper::tests::replay::{Examiner, Move, course};
 use facts::Memory;
 
 const MOVES: usize = 600;

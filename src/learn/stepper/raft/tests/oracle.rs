@@ -3,8 +3,8 @@
 //! They use neither the core's effects nor its functions for majorities and logs.
 
 use kvraft_consensus::raft::{AppendResult, Message, SnapshotResult};
-use kvraft_consensus::{Entry, Payload, Refusal, Role, Status};
-use kvraft_known_bugs::Bug;
+use kvraft_core_api::{Entry, Payload, Refusal, Role, Status};
+use kvraft_types::known_bugs::Bug;
 use kvraft_types::{LogIndex, NodeId};
 
 use super::super::reason::{
@@ -12,7 +12,7 @@ use super::super::reason::{
     Reason, Replication, Snapshot, Tally,
 };
 use super::facts::{Facts, is_behind, is_majority, last_entry, term_at};
-use crate::entry_text::content;
+use crate::stepper::entry_text::content;
 
 impl Facts<'_> {
     pub fn is_true(&self, reason: &Reason) -> bool {

@@ -3,15 +3,15 @@
 //! This file reads states and messages, and no reason. Sections are those of the Raft paper.
 
 use kvraft_consensus::raft::{AppendResult, Message};
-use kvraft_consensus::{Configuration, Entry, Role};
-use kvraft_known_bugs::Bug;
+use kvraft_core_api::{Configuration, Entry, Role};
+use kvraft_types::known_bugs::Bug;
 use kvraft_types::{LogIndex, NodeId, Term};
 
 use super::super::reason::{Ballot, LastEntry, Loyalty, Nodes};
 use super::facts::{Facts, is_behind, is_majority, last_entry, term_at};
-use crate::frame::node_list;
-use crate::stepped_core::SteppedCore;
-use crate::tests::decision::{Decision, Ground, ground, subsets};
+use crate::stepper::frame::node_list;
+use crate::stepper::stepped_core::SteppedCore;
+use crate::stepper::tests::decision::{Decision, Ground, ground, subsets};
 
 const RULE_OFF: &str = "rule is off";
 

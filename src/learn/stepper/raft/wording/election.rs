@@ -4,7 +4,7 @@ use std::fmt;
 
 use super::super::reason::{Ballot, Election, LastEntry, Loyalty, Objection, Trigger};
 use super::{list, need, reached};
-use crate::frame::Sentence;
+use crate::stepper::frame::Sentence;
 
 pub fn sentence(reason: &Election) -> Sentence {
     let notable = |text: String| Sentence::notable("election", text);

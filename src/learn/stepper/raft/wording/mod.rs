@@ -6,10 +6,10 @@ mod replication;
 
 use std::fmt;
 
-use kvraft_consensus::{Configuration, Refusal};
+use kvraft_core_api::{Configuration, Refusal};
 
 use super::reason::{Entries, Nodes, Other, Part, Pending, Reason, Snapshot, Tally};
-use crate::frame::{Sentence, entry_range, node_list};
+use crate::stepper::frame::{Sentence, entry_range, node_list};
 
 pub fn sentence(reason: &Reason) -> Sentence {
     match reason {

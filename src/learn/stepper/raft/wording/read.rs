@@ -3,7 +3,7 @@
 use std::fmt;
 
 use super::super::reason::{Confirmation, Read};
-use crate::frame::Sentence;
+use crate::stepper::frame::Sentence;
 
 pub fn sentence(reason: &Read) -> Sentence {
     let text = match reason {

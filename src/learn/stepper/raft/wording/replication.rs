@@ -4,7 +4,7 @@ use std::fmt;
 
 use super::super::reason::{Commit, Entries, Extent, Match, Mismatch, Replication, Rest, Tally};
 use super::{list, need, reached};
-use crate::frame::Sentence;
+use crate::stepper::frame::Sentence;
 
 pub fn sentence(reason: &Replication) -> Sentence {
     let routine = |text: String| Sentence::routine("replication", text);

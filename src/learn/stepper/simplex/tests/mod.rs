@@ -7,10 +7,10 @@ use std::collections::BTreeSet;
 use kvraft_simplex::{Message, Simplex};
 use kvraft_types::{NodeId, Random};
 
-use crate::group::Group;
-use crate::script::{Run, Script};
-use crate::setup::Setup;
-use crate::tests::replay::{Examiner, course};
+use crate::stepper::group::Group;
+use crate::stepper::script::{Run, Script};
+use crate::stepper::setup::Setup;
+use crate::stepper::tests::replay::{Examiner, course};
 use oracle::Memory;
 
 const MOVES: usize = 400;

@@ -4,16 +4,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kvraft_consensus::{Consensus, Status};
+use kvraft_core_api::{Consensus, Status};
 use kvraft_simplex::requests::Request;
 use kvraft_simplex::{Block, Digest, Kind, Message, Simplex, Statement, View, Vote};
 use kvraft_types::NodeId;
 
 use super::super::reason::{Obstacle, Reason};
-use crate::entry_text::write_text;
-use crate::frame::node_list;
-use crate::tests::decision::{Decision, Ground, ground, subsets};
-use crate::tests::replay::{Move, Oracle};
+use crate::stepper::entry_text::write_text;
+use crate::stepper::frame::node_list;
+use crate::stepper::tests::decision::{Decision, Ground, ground, subsets};
+use crate::stepper::tests::replay::{Move, Oracle};
 
 type Signers = BTreeMap<Statement, BTreeSet<NodeId>>;
 

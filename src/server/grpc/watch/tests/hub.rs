@@ -11,9 +11,9 @@ use super::super::range::{EventFilter, KeyRange};
 use super::model::Reader;
 use super::{KEYS, TestStore, name};
 use kvraft_kv::{Operation, OperationResult, PutRequest, RequestOp};
-use kvraft_limits::ledger::Class;
 use kvraft_net::memory_budget::MemoryBudget;
 use kvraft_types::Revision;
+use kvraft_types::limits::ledger::Class;
 
 /// Creates a hub with a state machine and a reader.
 fn fresh() -> (Rc<TestStore>, Rc<Hub>, Reader) {

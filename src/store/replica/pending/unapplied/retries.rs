@@ -7,9 +7,9 @@ use bytes::Bytes;
 
 use crate::{Event, Options, Output, PeerMessage, Replica};
 use kvraft_consensus::raft::{Message, Raft};
-use kvraft_consensus::{Config, Configuration};
+use kvraft_core_api::{Config, Configuration};
+use kvraft_kv::protocol::{Request, Response};
 use kvraft_kv::{Command, Operation, Outcome, SessionId, SessionStamp};
-use kvraft_protocol::{Request, Response};
 use kvraft_storage::{Identity, MemoryDisk, SegmentLog};
 use kvraft_types::{ClusterId, Instant, LogIndex, NodeId, RequestId};
 

@@ -11,7 +11,7 @@ use crate::rewrite::{Base, keep_entries_after, rewrite};
 use crate::tests::{Hard, IDENTITY, command, durable, entries, members};
 use crate::{Disk, LogError, LogEvent, LogOptions, Operation, SegmentLog};
 use kvraft_config::Durability;
-use kvraft_consensus::{Persist, SnapshotMetadata, ToBytes};
+use kvraft_core_api::{Persist, SnapshotMetadata, ToBytes};
 use kvraft_types::{Instant, LogIndex, Term, WriteId};
 
 struct RunningLog {

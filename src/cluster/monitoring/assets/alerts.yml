@@ -1,1 +1,0 @@
-../../../../ops/prometheus/alerts.yml

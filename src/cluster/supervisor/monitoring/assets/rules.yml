@@ -1,0 +1,1 @@
+../../../../../ops/prometheus/rules.yml

@@ -1,1 +1,0 @@
-../../consensus/build.rs
