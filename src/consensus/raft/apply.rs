@@ -4,35 +4,10 @@
 //! The state machine may be slow, and after a restart it has many entries to apply. So only a
 //! limited number of bytes is in flight to it, and entries that are not cached are read from disk.
 
-use std::collections::VecDeque;
-
-use serde::{Deserialize, Serialize};
-
+use super::parts::applying::ApplyProgress;
 use super::state::Raft;
 use crate::{Config, Effect, Entry};
 use kvraft_types::LogIndex;
-
-/// Progress of the state machine.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(super) struct ApplyProgress {
-    /// Last entry delivered to the state machine.
-    pub handed: LogIndex,
-    /// Last entry that the state machine has applied.
-    pub applied: LogIndex,
-    /// Last index and size in bytes of each batch that is delivered and not yet applied.
-    pub batches: VecDeque<(LogIndex, usize)>,
-    pub bytes: usize,
-    /// True while the next entries are being read from disk.
-    pub reading: bool,
-}
-
-impl ApplyProgress {
-    /// Returns the progress of a state machine that was restored from the snapshot of `index`.
-    pub fn starting_from(index: LogIndex) -> ApplyProgress {
-        let batches = VecDeque::new();
-        ApplyProgress { handed: index, applied: index, batches, bytes: 0, reading: false }
-    }
-}
 
 impl Raft {
     pub(super) fn apply_committed(&mut self) {

@@ -75,9 +75,7 @@ impl Raft {
             | RoleState::Candidate { retry, deadline, .. } => (*retry, *deadline) = (NOW, FAR),
             RoleState::Leader(leader) => leader.normalize_times(),
         }
-        if let Some(request) = &mut self.forwarded_reads.open {
-            request.again_at = NOW;
-        }
+        self.forwarded_reads.postpone(NOW);
         let done = self.durability.done;
         let count = |seq: &mut WriteId| *seq = WriteId(seq.0.saturating_sub(done.0));
         let durability = &mut self.durability;

@@ -102,292 +102,75 @@ use std::time::Duration;
 
 use super::message::Message;
 use super::quorum::quorum;
-use super::recovery::UNKNOWN_VOTE;
 use super::state::{HardState, Raft, RoleState};
 use crate::roster::{Absence, Roster};
 use crate::{Configuration, FaultModel, Role};
 use kvraft_types::known_bugs::{Bug, RepairBug};
 use kvraft_types::{Instant, LogIndex, NodeId, Term, WriteId};
 
-/// Role changes.
+/// The voter's side (figure 2, RequestVote RPC).
 impl Raft {
-    /// Returns true if this server may become a candidate. Only voters may, and not during a
-    /// [recovery](super::recovery).
-    ///
-    /// A voter whose vote is removed by an entry that it does not know to be committed may still
-    /// become a candidate, because it may be the only server that can win (dissertation §4.2.2):
-    ///
-    /// 1. S2 and S3 have committed the joint entry that leaves S2 as the only voter.
-    /// 2. S3 is the leader. It appends C_new = {S2}, and loses its leadership before S2 has the
-    ///    entry.
-    /// 3. S2's log still requires S3's vote. S3 denies it, because its own log is longer.
-    ///
-    /// So S3 becomes a candidate, wins with S2's vote alone, commits C_new, and steps down.
-    pub(super) fn may_campaign(&self) -> bool {
-        let has_vote = |configuration: &Configuration| {
-            configuration.voters.contains(&self.id()) || configuration.outgoing.contains(&self.id())
-        };
-        let is_uncommitted = self.log.configuration_index() > self.commit_index;
-        let may_still_be_needed = is_uncommitted && has_vote(self.log.configuration_before());
-        (has_vote(self.log.configuration()) || may_still_be_needed) && self.recovery.is_none()
-    }
-
-    /// Returns true if this server's own vote is a quorum.
-    fn is_sole_voter(&self) -> bool {
-        self.may_campaign() && quorum(self.log.configuration(), |id| id == self.id())
-    }
-
-    /// Ends the election timeout of a sole voter that knows no leader.
-    pub(super) fn hasten_sole_voter(&mut self, now: Instant) {
-        if !matches!(self.role, RoleState::Follower { leader: None, .. }) || !self.is_sole_voter() {
-            return;
-        }
-        // The leader that made this server the sole voter may still hold a lease.
-        let Configuration { voters, outgoing, .. } = self.log.configuration_before();
-        let had_peers = voters.union(outgoing).any(|id| *id != self.id());
-        let is_bound = had_peers && self.config.lease.is_some();
-        let sooner = if is_bound { self.loyal_until.max(now) } else { now };
-        self.time_out_by(sooner);
-    }
-
-    /// Becomes a follower, because of a newer term, a leader, or both.
-    ///
-    /// The vote of the current term is kept. A candidate has voted for itself; if it forgot that,
-    /// it could help to elect a second leader.
-    pub(super) fn become_follower(&mut self, now: Instant, term: Term, leader: Option<NodeId>) {
-        assert!(term >= self.term(), "terms never go back");
-        let is_new_term = term > self.term();
-        let has_leader_changed = is_new_term || leader != self.known_leader();
-        // Only a new term gives this server a new vote (Election Safety, figure 3).
-        if is_new_term {
-            self.set_hard_state(HardState { term, voted_for: None });
-        }
-        if self.has_bug(Bug::StepDownClearsVote) && self.role().is_candidate() {
-            self.set_hard_state(HardState { term, voted_for: None });
-        }
-        if is_new_term || leader.is_some() {
-            self.adaptive.timeouts.forget_rival();
-        }
-        if leader.is_some() {
-            self.loyal_until = now + self.config.election_timeout.start;
-        }
-        // Without a leader the current timeout continues. Otherwise a server whose log is too old
-        // to win could delay all other candidates.
-        let deadline = match self.role {
-            RoleState::Follower { deadline, .. }
-            | RoleState::PreCandidate { deadline, .. }
-            | RoleState::Candidate { deadline, .. }
-                if leader.is_none() =>
-            {
-                deadline
-            }
-            _ => self.election_deadline(now),
-        };
-        self.become_role(RoleState::Follower { leader, deadline });
-        self.hasten_sole_voter(now);
-        if has_leader_changed {
-            self.abandon_forwarded_reads();
-        }
-    }
-
-    /// Returns the leader that this follower recognizes.
-    pub(super) fn known_leader(&self) -> Option<NodeId> {
-        if let RoleState::Follower { leader, .. } = &self.role { *leader } else { None }
-    }
-
-    /// Changes the role. Requests that wait for a leader's answer are refused if it was the leader.
-    fn become_role(&mut self, role: RoleState) {
-        if let RoleState::Leader(mut old) = std::mem::replace(&mut self.role, role) {
-            self.abandon_reads(&mut old.reads);
-            self.abandon_transfer(old.transfer);
-        }
-    }
-
-    /// Draws a new election timeout, and returns its end.
-    pub(super) fn election_deadline(&mut self, now: Instant) -> Instant {
-        self.drawn_timeout = self.random.duration(self.config.election_timeout.clone());
-        now + self.drawn_timeout
-    }
-
-    /// Returns the time at which the election timer ends; `None` for a leader.
-    pub(super) fn election_due(&self) -> Option<Instant> {
-        match self.role {
-            RoleState::Follower { deadline, .. }
-            | RoleState::PreCandidate { deadline, .. }
-            | RoleState::Candidate { deadline, .. } => {
-                Some(deadline + self.growth_of(self.drawn_timeout))
-            }
-            RoleState::Leader(_) => None,
-        }
-    }
-
-    /// Ends a follower's election timer at `sooner`, unless it ends before.
-    fn time_out_by(&mut self, sooner: Instant) {
-        let is_sooner = self.election_due().is_some_and(|due| sooner < due);
-        if is_sooner && let RoleState::Follower { deadline, .. } = &mut self.role {
-            *deadline = sooner;
-            self.drawn_timeout = Duration::ZERO;
-        }
-    }
-
-    /// Steps down if no quorum has responded for an election timeout. The others may have elected
-    /// another leader, and clients would wait for this one in vain (dissertation §6.2).
-    pub(super) fn check_quorum(&mut self, now: Instant) {
-        let commit_index = self.commit_index;
-        let Some(leader) = self.leading_mut() else { return };
-        let needed = commit_index.max(leader.first_of_term);
-        leader.progress.values_mut().for_each(|progress| progress.note_waiting(now, needed));
-
-        let absence = |id| self.absence_of(now, id);
-        let roster = Roster::new(FaultModel::Crash, self.log.configuration(), absence);
-        if !roster.has_quorum() && !self.has_bug(Bug::NoCheckQuorum) {
-            self.become_follower(now, self.term(), None);
-        }
-    }
-
-    /// Returns the reason why a leader should stop waiting for the member `id`.
-    ///
-    /// A [recovering](super::recovery) follower needs a leader to get its entries back. Once it has
-    /// them, it may wait for ever for the answer of a dead voter, and its responses commit nothing.
-    fn absence_of(&self, now: Instant, id: NodeId) -> Option<Absence> {
-        let leader = self.leading()?;
-        // The leader has no progress of its own.
-        let progress = leader.progress.get(&id)?;
-        let is_long_ago = |time| now.since(time) >= self.adaptive.response_timeout(id);
-        // A new leader gives each follower a whole timeout for its first response.
-        if is_long_ago(progress.last_heard.unwrap_or(leader.since)) {
-            return Some(Absence::Silent);
-        }
-        let is_ignored = self.config.bugs.is(RepairBug::LeaderCountsRecoveringVoter);
-        let is_stuck = progress.waiting_since.is_some_and(is_long_ago) && !is_ignored;
-        is_stuck.then_some(Absence::Repairing)
-    }
-
-    /// Returns true if `message` requests a vote against a leader that this server hears.
-    pub(super) fn is_disruptive_vote_request(&self, now: Instant, message: &Message) -> bool {
-        let Message::RequestVote { transfer, .. } = message else { return false };
-        !transfer && self.is_loyal(now)
-    }
-
-    /// Returns true if this server leads, or has heard from a leader within the shortest election
-    /// timeout (dissertation §4.2.3).
-    fn is_loyal(&self, now: Instant) -> bool {
-        let growth = match self.known_leader() {
-            Some(_) => self.growth_of(self.config.election_timeout.start),
-            None => Duration::ZERO,
-        };
-        self.leading().is_some() || now < self.loyal_until + growth
-    }
-}
-
-/// Pre-vote.
-impl Raft {
-    /// Tries again after an election without a winner, unless a snapshot that was installed in the
-    /// meantime has removed this server's vote.
-    pub(super) fn election_timed_out(&mut self, now: Instant) {
-        if self.is_sole_voter() && self.role() == Role::Candidate {
-            // Only its own disk is late, and another term would need another write.
-            let next = self.election_deadline(now);
-            if let RoleState::Candidate { deadline, .. } = &mut self.role {
-                *deadline = next;
-            }
-        } else if self.may_campaign() {
-            self.start_pre_vote(now);
-        } else {
-            self.become_follower(now, self.term(), None);
-        }
-    }
-
-    /// Shortens the election timeout after a hint that the leader of `term` has exited.
-    pub(super) fn leader_exited(&mut self, now: Instant, term: Term) {
-        let Some(leader) = self.known_leader() else { return };
-        if term != self.term() {
-            return;
-        }
-        // A wrong hint must not end the lease of a leader that is alive.
-        if self.config.lease.is_none() {
-            self.loyal_until = now;
-        }
-        let rank = self.log.configuration().voters.range(..self.id()).filter(|id| **id != leader);
-        // Even the first one waits a little, until the others have had their hints.
-        let delay = self.config.heartbeat_interval * (1 + 5 * rank.count() as u32) / 10;
-        let sooner = self.loyal_until.max(now) + delay;
-        self.become_follower(now, term, None);
-        self.adaptive.meter.forget(leader);
-        self.time_out_by(sooner);
-    }
-
-    /// Begins a pre-vote. The term stays, so a server that cannot win disturbs no leader.
-    pub(super) fn start_pre_vote(&mut self, now: Instant) {
-        if !self.may_campaign() || self.leading().is_some() {
-            return;
-        }
-        if self.has_bug(Bug::NoPreVote) {
-            self.campaign(now, false);
-            return;
-        }
-        self.abandon_forwarded_reads();
-        let deadline = self.election_deadline(now);
-        let votes = BTreeMap::from([(self.id(), true)]);
-        self.role = RoleState::PreCandidate { votes, retry: now, deadline };
-        // The answers to the pings then arrive before the pre-votes, and set the timeouts in time.
-        self.send_pings(now);
-        self.send_vote_requests(now);
-        self.count_votes(now);
-    }
-
-    /// Responds to a pre-vote request.
-    pub(super) fn pre_vote(
+    /// Responds to a request for a vote (figure 2, RequestVote RPC, receiver). `last` is the term
+    /// and the index of the candidate's last entry.
+    pub(super) fn request_vote(
         &mut self,
         now: Instant,
-        from: NodeId,
-        next_term: Term,
+        candidate: NodeId,
+        term: Term,
         last: (Term, LogIndex),
     ) {
-        self.ask_for_recovery(from, false);
-        // These are the conditions of a real vote, except that nothing is promised or stored.
-        let is_new_term = next_term > self.term();
-        let has_all_committed_entries = self.is_eligible(from, last);
-        let granted = is_new_term && has_all_committed_entries && !self.is_loyal(now);
+        assert!(term <= self.term(), "a newer term is adopted before a message is handled");
 
-        let own_last = (self.log.last_term(), self.log.last_index());
-        let is_better_candidate = (last, Reverse(from)) > (own_last, Reverse(self.id()));
-        if granted && is_better_candidate {
-            self.adaptive.timeouts.has_rival = true;
+        // 1. "Reply false if term < currentTerm": that election is over (§5.1).
+        let is_current_term = term == self.term();
+
+        // 2. "If votedFor is null or candidateId, ...": with one vote for each server, only one
+        // candidate can have a majority (§5.2). A repeated request gets the same answer.
+        let is_vote_free = match self.hard_state.voted_for {
+            None => true,
+            // `is_eligible` decides for a server that has lost its vote with its log.
+            Some(HardState::UNKNOWN_VOTE) => true,
+            Some(voted_for) => voted_for == candidate,
+        };
+
+        // "... and candidate's log is at least as up-to-date as receiver's log, grant vote": each
+        // committed entry is on a majority, so a candidate without it cannot win (§5.4.1).
+        let has_all_committed_entries = self.is_eligible(candidate, last);
+
+        let mut granted = is_current_term && is_vote_free && has_all_committed_entries;
+        // A learner votes too, because it may not know of its promotion (dissertation §4.1).
+        if self.has_bug(Bug::LearnerRefusesVote) && !self.may_campaign() {
+            granted = false;
         }
-        self.send(from, Message::PreVoteReply { term: self.term(), next_term, granted });
+        if granted {
+            self.grant_vote(now, candidate);
+        }
+        let reply = Message::RequestVoteReply { term: self.term(), granted };
+        self.send_after_vote(candidate, reply, None);
     }
 
-    pub(super) fn pre_vote_reply(
-        &mut self,
-        now: Instant,
-        from: NodeId,
-        next_term: Term,
-        granted: bool,
-    ) {
-        let expected = self.term().next();
-        let RoleState::PreCandidate { votes, .. } = &mut self.role else { return };
-        // An answer to an earlier pre-vote says nothing about the next term.
-        if next_term == expected {
-            votes.insert(from, granted);
-            self.count_votes(now);
+    fn grant_vote(&mut self, now: Instant, candidate: NodeId) {
+        if self.hard_state.voted_for.is_none() {
+            self.set_hard_state(HardState { term: self.term(), voted_for: Some(candidate) });
         }
+        // The candidate gets a whole election timeout to win, before this server competes with it.
+        let next = self.election_deadline(now);
+        if let RoleState::Follower { deadline, .. } | RoleState::PreCandidate { deadline, .. } =
+            &mut self.role
+        {
+            *deadline = next;
+        }
+    }
+
+    /// Returns true if a log whose last entry has this term and index is at least as up-to-date as
+    /// this server's log. Tuples compare by term first, then by index, as §5.4.1 requires.
+    pub(super) fn is_up_to_date(&self, last: (Term, LogIndex)) -> bool {
+        last >= (self.log.last_term(), self.log.last_index())
     }
 }
 
-/// Election.
+/// The candidate's side (figure 2, rules for candidates).
 impl Raft {
-    /// Starts an election on request of an operator or a test. Loyal servers vote as well, as in a
-    /// leadership transfer. Leases depend on loyalty, so with leases nothing may break it: a loyal
-    /// server does not start the election, and other loyal servers deny their votes.
-    pub(super) fn campaign_on_request(&mut self, now: Instant) {
-        let has_leases = self.config.lease.is_some();
-        if has_leases && self.is_loyal(now) {
-            return;
-        }
-        self.campaign(now, !has_leases);
-    }
-
     /// "On conversion to candidate, start election" (figure 2). With `transfer`, loyal servers vote
     /// too.
     pub(super) fn campaign(&mut self, now: Instant, transfer: bool) {
@@ -473,64 +256,6 @@ impl Raft {
         }
     }
 
-    /// Responds to a request for a vote (figure 2, RequestVote RPC, receiver). `last` is the term
-    /// and the index of the candidate's last entry.
-    pub(super) fn request_vote(
-        &mut self,
-        now: Instant,
-        candidate: NodeId,
-        term: Term,
-        last: (Term, LogIndex),
-    ) {
-        assert!(term <= self.term(), "a newer term is adopted before a message is handled");
-
-        // 1. "Reply false if term < currentTerm": that election is over (§5.1).
-        let is_current_term = term == self.term();
-
-        // 2. "If votedFor is null or candidateId, ...": with one vote for each server, only one
-        // candidate can have a majority (§5.2). A repeated request gets the same answer.
-        let is_vote_free = match self.hard_state.voted_for {
-            None => true,
-            // `is_eligible` decides for a server that has lost its vote with its log.
-            Some(UNKNOWN_VOTE) => true,
-            Some(voted_for) => voted_for == candidate,
-        };
-
-        // "... and candidate's log is at least as up-to-date as receiver's log, grant vote": each
-        // committed entry is on a majority, so a candidate without it cannot win (§5.4.1).
-        let has_all_committed_entries = self.is_eligible(candidate, last);
-
-        let mut granted = is_current_term && is_vote_free && has_all_committed_entries;
-        // A learner votes too, because it may not know of its promotion (dissertation §4.1).
-        if self.has_bug(Bug::LearnerRefusesVote) && !self.may_campaign() {
-            granted = false;
-        }
-        if granted {
-            self.grant_vote(now, candidate);
-        }
-        let reply = Message::RequestVoteReply { term: self.term(), granted };
-        self.send_after_vote(candidate, reply, None);
-    }
-
-    fn grant_vote(&mut self, now: Instant, candidate: NodeId) {
-        if self.hard_state.voted_for.is_none() {
-            self.set_hard_state(HardState { term: self.term(), voted_for: Some(candidate) });
-        }
-        // The candidate gets a whole election timeout to win, before this server competes with it.
-        let next = self.election_deadline(now);
-        if let RoleState::Follower { deadline, .. } | RoleState::PreCandidate { deadline, .. } =
-            &mut self.role
-        {
-            *deadline = next;
-        }
-    }
-
-    /// Returns true if a log whose last entry has this term and index is at least as up-to-date as
-    /// this server's log. Tuples compare by term first, then by index, as §5.4.1 requires.
-    pub(super) fn is_up_to_date(&self, last: (Term, LogIndex)) -> bool {
-        last >= (self.log.last_term(), self.log.last_index())
-    }
-
     /// Handles the response to a request for a vote.
     pub(super) fn request_vote_reply(
         &mut self,
@@ -561,12 +286,292 @@ impl Raft {
         }
     }
 
+    /// Tries again after an election without a winner, unless a snapshot that was installed in the
+    /// meantime has removed this server's vote.
+    pub(super) fn election_timed_out(&mut self, now: Instant) {
+        if self.is_sole_voter() && self.role() == Role::Candidate {
+            // Only its own disk is late, and another term would need another write.
+            let next = self.election_deadline(now);
+            if let RoleState::Candidate { deadline, .. } = &mut self.role {
+                *deadline = next;
+            }
+        } else if self.may_campaign() {
+            self.start_pre_vote(now);
+        } else {
+            self.become_follower(now, self.term(), None);
+        }
+    }
+}
+
+/// The follower's side (figure 2, rules for all servers and for followers).
+impl Raft {
+    /// Becomes a follower, because of a newer term, a leader, or both.
+    ///
+    /// The vote of the current term is kept. A candidate has voted for itself; if it forgot that,
+    /// it could help to elect a second leader.
+    pub(super) fn become_follower(&mut self, now: Instant, term: Term, leader: Option<NodeId>) {
+        assert!(term >= self.term(), "terms never go back");
+        let is_new_term = term > self.term();
+        let has_leader_changed = is_new_term || leader != self.known_leader();
+        // Only a new term gives this server a new vote (Election Safety, figure 3).
+        if is_new_term {
+            self.set_hard_state(HardState { term, voted_for: None });
+        }
+        if self.has_bug(Bug::StepDownClearsVote) && self.role().is_candidate() {
+            self.set_hard_state(HardState { term, voted_for: None });
+        }
+        if is_new_term || leader.is_some() {
+            self.adaptive.timeouts.forget_rival();
+        }
+        if leader.is_some() {
+            self.loyal_until = now + self.config.election_timeout.start;
+        }
+        // Without a leader the current timeout continues. Otherwise a server whose log is too old
+        // to win could delay all other candidates.
+        let deadline = match self.role {
+            RoleState::Follower { deadline, .. }
+            | RoleState::PreCandidate { deadline, .. }
+            | RoleState::Candidate { deadline, .. }
+                if leader.is_none() =>
+            {
+                deadline
+            }
+            _ => self.election_deadline(now),
+        };
+        self.become_role(RoleState::Follower { leader, deadline });
+        self.hasten_sole_voter(now);
+        if has_leader_changed {
+            self.abandon_forwarded_reads();
+        }
+    }
+
+    /// Changes the role. Requests that wait for a leader's answer are refused if it was the leader.
+    fn become_role(&mut self, role: RoleState) {
+        if let RoleState::Leader(old) = std::mem::replace(&mut self.role, role) {
+            self.abandon_reads(old.reads);
+            self.abandon_transfer(old.transfer);
+        }
+    }
+
+    /// Returns the leader that this follower recognizes.
+    pub(super) fn known_leader(&self) -> Option<NodeId> {
+        if let RoleState::Follower { leader, .. } = &self.role { *leader } else { None }
+    }
+
+    /// Draws a new election timeout, and returns its end.
+    pub(super) fn election_deadline(&mut self, now: Instant) -> Instant {
+        self.drawn_timeout = self.random.duration(self.config.election_timeout.clone());
+        now + self.drawn_timeout
+    }
+
+    /// Returns the time at which the election timer ends; `None` for a leader.
+    pub(super) fn election_due(&self) -> Option<Instant> {
+        match self.role {
+            RoleState::Follower { deadline, .. }
+            | RoleState::PreCandidate { deadline, .. }
+            | RoleState::Candidate { deadline, .. } => {
+                Some(deadline + self.growth_of(self.drawn_timeout))
+            }
+            RoleState::Leader(_) => None,
+        }
+    }
+
+    /// Returns true if this server may become a candidate. Only voters may, and not during a
+    /// [recovery](super::recovery).
+    ///
+    /// A voter whose vote is removed by an entry that it does not know to be committed may still
+    /// become a candidate, because it may be the only server that can win (dissertation §4.2.2):
+    ///
+    /// 1. S2 and S3 have committed the joint entry that leaves S2 as the only voter.
+    /// 2. S3 is the leader. It appends C_new = {S2}, and loses its leadership before S2 has the
+    ///    entry.
+    /// 3. S2's log still requires S3's vote. S3 denies it, because its own log is longer.
+    ///
+    /// So S3 becomes a candidate, wins with S2's vote alone, commits C_new, and steps down.
+    pub(super) fn may_campaign(&self) -> bool {
+        let has_vote = |configuration: &Configuration| {
+            configuration.voters.contains(&self.id()) || configuration.outgoing.contains(&self.id())
+        };
+        let is_uncommitted = self.log.configuration_index() > self.commit_index;
+        let may_still_be_needed = is_uncommitted && has_vote(self.log.configuration_before());
+        (has_vote(self.log.configuration()) || may_still_be_needed) && self.recovery.is_none()
+    }
+}
+
+/// Pre-vote, loyalty and check-quorum, which the dissertation adds.
+impl Raft {
+    /// Begins a pre-vote. The term stays, so a server that cannot win disturbs no leader.
+    pub(super) fn start_pre_vote(&mut self, now: Instant) {
+        if !self.may_campaign() || self.leading().is_some() {
+            return;
+        }
+        if self.has_bug(Bug::NoPreVote) {
+            self.campaign(now, false);
+            return;
+        }
+        self.abandon_forwarded_reads();
+        let deadline = self.election_deadline(now);
+        let votes = BTreeMap::from([(self.id(), true)]);
+        self.role = RoleState::PreCandidate { votes, retry: now, deadline };
+        // The answers to the pings then arrive before the pre-votes, and set the timeouts in time.
+        self.send_pings(now);
+        self.send_vote_requests(now);
+        self.count_votes(now);
+    }
+
+    /// Responds to a pre-vote request.
+    pub(super) fn pre_vote(
+        &mut self,
+        now: Instant,
+        from: NodeId,
+        next_term: Term,
+        last: (Term, LogIndex),
+    ) {
+        self.ask_for_recovery(from, false);
+        // These are the conditions of a real vote, except that nothing is promised or stored.
+        let is_new_term = next_term > self.term();
+        let has_all_committed_entries = self.is_eligible(from, last);
+        let granted = is_new_term && has_all_committed_entries && !self.is_loyal(now);
+
+        let own_last = (self.log.last_term(), self.log.last_index());
+        let is_better_candidate = (last, Reverse(from)) > (own_last, Reverse(self.id()));
+        if granted && is_better_candidate {
+            self.adaptive.timeouts.has_rival = true;
+        }
+        self.send(from, Message::PreVoteReply { term: self.term(), next_term, granted });
+    }
+
+    pub(super) fn pre_vote_reply(
+        &mut self,
+        now: Instant,
+        from: NodeId,
+        next_term: Term,
+        granted: bool,
+    ) {
+        let expected = self.term().next();
+        let RoleState::PreCandidate { votes, .. } = &mut self.role else { return };
+        // An answer to an earlier pre-vote says nothing about the next term.
+        if next_term == expected {
+            votes.insert(from, granted);
+            self.count_votes(now);
+        }
+    }
+
     fn pre_vote_won(&mut self, now: Instant) {
         if self.adaptive.yield_to_rival() {
             let deadline = self.election_deadline(now);
             self.role = RoleState::Follower { leader: None, deadline };
         } else {
             self.campaign(now, false);
+        }
+    }
+
+    /// Returns true if this server leads, or has heard from a leader within the shortest election
+    /// timeout (dissertation §4.2.3).
+    fn is_loyal(&self, now: Instant) -> bool {
+        let growth = match self.known_leader() {
+            Some(_) => self.growth_of(self.config.election_timeout.start),
+            None => Duration::ZERO,
+        };
+        self.leading().is_some() || now < self.loyal_until + growth
+    }
+
+    /// Returns true if `message` requests a vote against a leader that this server hears.
+    pub(super) fn is_disruptive_vote_request(&self, now: Instant, message: &Message) -> bool {
+        let Message::RequestVote { transfer, .. } = message else { return false };
+        !transfer && self.is_loyal(now)
+    }
+
+    /// Steps down if no quorum has responded for an election timeout. The others may have elected
+    /// another leader, and clients would wait for this one in vain (dissertation §6.2).
+    pub(super) fn check_quorum(&mut self, now: Instant) {
+        let commit_index = self.commit_index;
+        let Some(leader) = self.leading_mut() else { return };
+        let needed = commit_index.max(leader.first_of_term);
+        leader.progress.values_mut().for_each(|progress| progress.note_waiting(now, needed));
+
+        let absence = |id| self.absence_of(now, id);
+        let roster = Roster::new(FaultModel::Crash, self.log.configuration(), absence);
+        if !roster.has_quorum() && !self.has_bug(Bug::NoCheckQuorum) {
+            self.become_follower(now, self.term(), None);
+        }
+    }
+
+    /// Returns the reason why a leader should stop waiting for the member `id`.
+    ///
+    /// A [recovering](super::recovery) follower needs a leader to get its entries back. Once it has
+    /// them, it may wait for ever for the answer of a dead voter, and its responses commit nothing.
+    fn absence_of(&self, now: Instant, id: NodeId) -> Option<Absence> {
+        let leader = self.leading()?;
+        // The leader has no progress of its own.
+        let progress = leader.progress.get(&id)?;
+        let is_long_ago = |time| now.since(time) >= self.adaptive.response_timeout(id);
+        // A new leader gives each follower a whole timeout for its first response.
+        if is_long_ago(progress.last_heard.unwrap_or(leader.since)) {
+            return Some(Absence::Silent);
+        }
+        let is_ignored = self.config.bugs.is(RepairBug::LeaderCountsRecoveringVoter);
+        let is_stuck = progress.waiting_since.is_some_and(is_long_ago) && !is_ignored;
+        is_stuck.then_some(Absence::Repairing)
+    }
+}
+
+/// Elections that do not wait for a timeout: on request, after a hint, and of a sole voter.
+impl Raft {
+    /// Starts an election on request of an operator or a test. Loyal servers vote as well, as in a
+    /// leadership transfer. Leases depend on loyalty, so with leases nothing may break it: a loyal
+    /// server does not start the election, and other loyal servers deny their votes.
+    pub(super) fn campaign_on_request(&mut self, now: Instant) {
+        let has_leases = self.config.lease.is_some();
+        if has_leases && self.is_loyal(now) {
+            return;
+        }
+        self.campaign(now, !has_leases);
+    }
+
+    /// Shortens the election timeout after a hint that the leader of `term` has exited.
+    pub(super) fn leader_exited(&mut self, now: Instant, term: Term) {
+        let Some(leader) = self.known_leader() else { return };
+        if term != self.term() {
+            return;
+        }
+        // A wrong hint must not end the lease of a leader that is alive.
+        if self.config.lease.is_none() {
+            self.loyal_until = now;
+        }
+        let rank = self.log.configuration().voters.range(..self.id()).filter(|id| **id != leader);
+        // Even the first one waits a little, until the others have had their hints.
+        let delay = self.config.heartbeat_interval * (1 + 5 * rank.count() as u32) / 10;
+        let sooner = self.loyal_until.max(now) + delay;
+        self.become_follower(now, term, None);
+        self.adaptive.meter.forget(leader);
+        self.time_out_by(sooner);
+    }
+
+    /// Ends the election timeout of a sole voter that knows no leader.
+    pub(super) fn hasten_sole_voter(&mut self, now: Instant) {
+        if !matches!(self.role, RoleState::Follower { leader: None, .. }) || !self.is_sole_voter() {
+            return;
+        }
+        // The leader that made this server the sole voter may still hold a lease.
+        let Configuration { voters, outgoing, .. } = self.log.configuration_before();
+        let had_peers = voters.union(outgoing).any(|id| *id != self.id());
+        let is_bound = had_peers && self.config.lease.is_some();
+        let sooner = if is_bound { self.loyal_until.max(now) } else { now };
+        self.time_out_by(sooner);
+    }
+
+    /// Returns true if this server's own vote is a quorum.
+    fn is_sole_voter(&self) -> bool {
+        self.may_campaign() && quorum(self.log.configuration(), |id| id == self.id())
+    }
+
+    /// Ends a follower's election timer at `sooner`, unless it ends before.
+    fn time_out_by(&mut self, sooner: Instant) {
+        let is_sooner = self.election_due().is_some_and(|due| sooner < due);
+        if is_sooner && let RoleState::Follower { deadline, .. } = &mut self.role {
+            *deadline = sooner;
+            self.drawn_timeout = Duration::ZERO;
         }
     }
 }

@@ -8,39 +8,19 @@
 //! A late response is usually not lost. Until a member has lost a ping, the leader therefore sets
 //! no timer for this, and waits for at least a heartbeat interval.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
-
+use super::parts::checks::{Awaited, Check, Checks};
 use super::progress::{Progress, State};
 use super::replication::AppendHeader;
 use super::state::Raft;
-use kvraft_types::{Instant, LogIndex, NodeId};
+use kvraft_types::{Instant, NodeId};
 
 /// Time that a response may take besides two round trips, for a scheduler and a quick disk.
 const SLACK: Duration = Duration::from_millis(4);
 
 /// Bytes that a ping and its answer take on a link.
 const PING_BYTES: usize = 256;
-
-/// Timers of the followers that owe a response.
-pub(super) type Checks = BTreeMap<NodeId, Check>;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(super) struct Check {
-    awaited: Awaited,
-    wait: Duration,
-    due: Instant,
-}
-
-/// Response that a leader waits for. The timer restarts when this changes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-enum Awaited {
-    Match { next_index: LogIndex },
-    Entries { after: LogIndex },
-    Round(u64),
-}
 
 impl Raft {
     /// Returns the time after which a small request to `peer` or its response may be lost.

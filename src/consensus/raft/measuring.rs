@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::adaptive::handover::Report;
+use super::adaptive::report::Report;
 use super::adaptive::{Adaptive, Decision, View};
 use super::message::Message;
 use super::ping::Ping;

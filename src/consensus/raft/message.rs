@@ -9,9 +9,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::adaptive::handover::Report;
+use super::adaptive::report::Report;
 use super::ping::Ping;
-use super::recovery::RecoveryAnswer;
 use crate::{CoreMessage, Entry, EntrySpan, MessageSummary};
 use kvraft_types::{LogIndex, Term};
 
@@ -214,6 +213,26 @@ pub enum AppendResult {
         index: LogIndex,
     },
 }
+
+/// State of another server after a [loss of data](super::recovery).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct RecoveryAnswer {
+    /// Its current term.
+    pub term: Term,
+    /// Term and index of its last entry.
+    pub last: (Term, LogIndex),
+    /// True if it leads that term.
+    pub is_leader: bool,
+    /// True if it and the recovering server are the only voters.
+    pub is_only_peer: bool,
+    /// True if it recovers too.
+    #[serde(default)]
+    pub is_recovering: bool,
+}
+
+/// Round in the responses of a recovering server. It tells the leader not to count them. No leader
+/// reaches this number, and it is still small enough for a transport that refuses huge ones.
+pub(super) const UNCOUNTED: u64 = 1 << 59;
 
 impl CoreMessage for Message {
     fn summary(&self) -> MessageSummary {

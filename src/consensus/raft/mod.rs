@@ -40,10 +40,13 @@
 //! that rule, so a search for the paper's words finds it. A reader can ignore every `has_bug`: only
 //! the simulator and the lessons enable a bug.
 //!
+//! A chapter's code begins with the paper's handlers, and the corners follow.
+//!
 //! The other modules support the chapters: [`message`] (the messages between servers),
 //! [`validation`] (validation of incoming messages), [`log`] (the log in memory), [`durability`]
 //! (pending disk writes), [`apply`] (delivery of committed entries to the state machine),
-//! [`quorum`] (majorities) and [`canonical`] (state reduction for the model checker).
+//! [`quorum`] (majorities) and [`canonical`] (state reduction for the model checker). `step.rs`
+//! passes each event to its chapter, and `parts` has the types of which the state consists.
 //!
 //! The directory `adaptive` goes beyond the paper, and a first reading can skip it. It measures
 //! the network and the disks with [pings](ping), for two further chapters: [`timeouts`] that
@@ -100,6 +103,7 @@ mod loss;
 mod measuring;
 pub mod membership;
 pub mod message;
+mod parts;
 pub mod ping;
 pub mod progress;
 pub mod quorum;
@@ -111,13 +115,13 @@ pub mod safety;
 pub mod snapshot;
 pub mod state;
 mod status;
+mod step;
 mod text;
 pub mod transfer;
 pub mod validation;
 
-pub use adaptive::handover::{Baseline, Report};
+pub use adaptive::report::{Baseline, Report};
 pub use adaptive::{handover, timeouts};
-pub use message::{AppendResult, Message, ReadContext, SnapshotResult};
+pub use message::{AppendResult, Message, ReadContext, RecoveryAnswer, SnapshotResult};
 pub use ping::Ping;
-pub use recovery::RecoveryAnswer;
 pub use state::{HardState, Raft};

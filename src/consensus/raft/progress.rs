@@ -69,7 +69,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::message::AppendResult;
-use super::snapshot::SnapshotSend;
+use super::parts::snapshots::SnapshotSend;
 use crate::Config;
 use crate::PeerStatus;
 use kvraft_types::{Instant, LogIndex};

@@ -80,93 +80,15 @@
 //!   `a_loyal_server_does_not_stand_on_request`; `museum_lease_from_answer` counts the lease from
 //!   the response, and serves a stale read.
 
-use std::collections::VecDeque;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
-
 use super::message::{Message, ReadContext};
+use super::parts::pending_reads::{PendingReads, ReadOrigin};
 use super::quorum::{quorum, reached};
 use super::state::{Leader, Raft, RoleState};
 use crate::{Consensus, Effect, Refusal};
 use kvraft_types::known_bugs::Bug;
-use kvraft_types::{Instant, LogIndex, NodeId, Random, RequestId, Term};
-
-/// Maximum number of rounds whose start is stored for the lease.
-const MAX_ROUNDS: usize = 64;
-
-/// Reads that the leader has accepted and not yet confirmed.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(super) struct PendingReads {
-    /// Reads for the next round: they arrived after the current one began, or before the no-op was
-    /// committed.
-    waiting: Vec<ReadOrigin>,
-    current: Option<Round>,
-    newest_round: u64,
-    /// With leases, rounds that no quorum has answered yet, and the start of each.
-    begun: VecDeque<(u64, Instant)>,
-    /// End of the lease: no other leader can be elected before.
-    lease_until: Option<Instant>,
-    /// True if a server may have been asked to break the others' loyalty.
-    forfeited: bool,
-}
-
-/// Origin of a read.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-enum ReadOrigin {
-    Client(RequestId),
-    Follower(NodeId, ReadContext),
-}
-
-/// Reads that are being confirmed.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-struct Round {
-    number: u64,
-    at: LogIndex,
-    readers: Vec<ReadOrigin>,
-}
-
-impl PendingReads {
-    /// Returns the round number for heartbeats.
-    pub fn newest_round(&self) -> u64 {
-        self.newest_round
-    }
-
-    /// Returns the number of reads that are not confirmed yet.
-    pub fn pending(&self) -> usize {
-        self.waiting.len() + self.current.as_ref().map_or(0, |round| round.readers.len())
-    }
-
-    /// Ends the lease, and prevents new ones until the server is elected again.
-    pub fn forfeit_lease(&mut self) {
-        self.forfeited = true;
-        self.lease_until = None;
-    }
-
-    fn has_lease(&self, now: Instant) -> bool {
-        self.lease_until.is_some_and(|until| now < until)
-    }
-
-    /// Begins a new round. With leases, stores its start.
-    fn begin(&mut self, now: Instant, leased: bool) {
-        self.newest_round += 1;
-        if leased {
-            self.begun.push_back((self.newest_round, now));
-            if self.begun.len() > MAX_ROUNDS {
-                self.begun.pop_front();
-            }
-        }
-    }
-
-    /// Extends the lease after a quorum has answered round `answered` or later ones.
-    fn extend_lease(&mut self, answered: u64, length: Duration) {
-        while let Some((_, began)) = self.begun.pop_front_if(|round| round.0 <= answered) {
-            if !self.forfeited {
-                self.lease_until = self.lease_until.max(Some(began + length));
-            }
-        }
-    }
-}
+use kvraft_types::{Instant, LogIndex, NodeId, RequestId, Term};
 
 /// The leader's side.
 impl Raft {
@@ -226,7 +148,7 @@ impl Raft {
         }
         // A round that began before this read confirms nothing about it, so it waits for the next.
         let Some(leader) = self.leading_mut() else { return false };
-        leader.reads.waiting.push(reader);
+        leader.reads.add(reader);
         self.start_round(now);
         true
     }
@@ -235,7 +157,7 @@ impl Raft {
     /// not committed.
     pub(super) fn start_round(&mut self, now: Instant) {
         let Some(Leader { reads, first_of_term, .. }) = self.leading() else { return };
-        if reads.waiting.is_empty() || reads.current.is_some() {
+        if !reads.needs_round() {
             return;
         }
         // An older commit index could miss a write that the previous leader has acknowledged (§8).
@@ -244,10 +166,8 @@ impl Raft {
             return;
         }
         let Raft { role: RoleState::Leader(leader), config, .. } = self else { return };
-        let reads = &mut leader.reads;
-        reads.begin(now, config.lease.is_some());
-        let readers = std::mem::take(&mut reads.waiting);
-        reads.current = Some(Round { number: reads.newest_round, at: self.commit_index, readers });
+        leader.reads.begin(now, config.lease.is_some());
+        leader.reads.join_round(self.commit_index);
         self.send_heartbeats();
         // A sole voter needs no response.
         self.confirm_reads(now);
@@ -271,7 +191,7 @@ impl Raft {
         let Leader { progress, reads, .. } = &mut **leader;
         let answered_by = |id| match progress.get(&id) {
             Some(progress) => progress.acknowledged_round,
-            None if id == config.id => reads.newest_round,
+            None if id == config.id => reads.newest_round(),
             None => 0,
         };
         // A quorum was still in this term after this round began, so no other leader had been
@@ -281,15 +201,14 @@ impl Raft {
         if let Some(length) = lease_length {
             // The lease counts from the start of the round. The followers have been loyal since
             // they received it, which may be long before their responses arrive.
-            let is_new = reads.begun.front().is_some_and(|(round, _)| *round <= confirmed);
-            reads.extend_lease(confirmed, length);
+            let is_new = reads.extend_lease(confirmed, length);
             if counts_from_answer && is_new {
-                reads.lease_until = Some(now + length);
+                reads.set_lease(now + length);
             }
         }
         // With leases, later rounds have often begun before the responses arrive. They confirm this
         // one, too.
-        if let Some(round) = reads.current.take_if(|round| round.number <= confirmed) {
+        if let Some(round) = reads.take_confirmed(confirmed) {
             self.serve(round.at, round.readers);
             self.start_round(now);
         }
@@ -314,54 +233,13 @@ impl Raft {
     }
 
     /// Refuses all waiting reads after the leadership has ended. Clients retry at the new leader.
-    pub(super) fn abandon_reads(&mut self, reads: &mut PendingReads) {
+    pub(super) fn abandon_reads(&mut self, reads: PendingReads) {
         let leader = self.leader();
-        let current = reads.current.take().map(|round| round.readers).unwrap_or_default();
-        for reader in current.into_iter().chain(std::mem::take(&mut reads.waiting)) {
+        for reader in reads.into_readers() {
             if let ReadOrigin::Client(ticket) = reader {
                 self.refuse(ticket, Refusal::NotLeader { leader });
             }
         }
-    }
-}
-
-/// Reads of a follower.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(super) struct ForwardedReads {
-    last: ReadContext,
-    /// Reads that arrived after the current request was sent.
-    waiting: Vec<RequestId>,
-    pub(super) open: Option<ReadIndexRequest>,
-}
-
-/// Request for the read index that has no response yet.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(super) struct ReadIndexRequest {
-    context: ReadContext,
-    readers: Vec<RequestId>,
-    pub(super) again_at: Instant,
-}
-
-impl ForwardedReads {
-    /// Returns an empty set of reads. `seed` determines the identifiers of the requests.
-    pub fn new(seed: u64) -> ForwardedReads {
-        let last = ReadContext { incarnation: Random::from_seed(!seed).bits(), counter: 0 };
-        ForwardedReads { last, waiting: Vec::new(), open: None }
-    }
-
-    /// Returns the random number that identifies this run of the server.
-    pub(super) fn incarnation(&self) -> u64 {
-        self.last.incarnation
-    }
-
-    /// Returns the time at which the current request is retried.
-    pub fn ask_again_at(&self) -> Option<Instant> {
-        self.open.as_ref().map(|request| request.again_at)
-    }
-
-    /// Returns the number of waiting reads.
-    pub fn pending(&self) -> usize {
-        self.waiting.len() + self.open.as_ref().map_or(0, |request| request.readers.len())
     }
 }
 
@@ -374,7 +252,7 @@ impl Raft {
         } else if self.forwarded_reads.pending() >= self.config.max_pending_reads {
             self.refuse(ticket, Refusal::Busy);
         } else {
-            self.forwarded_reads.waiting.push(ticket);
+            self.forwarded_reads.add(ticket);
             self.request_read_index(now);
         }
     }
@@ -382,15 +260,10 @@ impl Raft {
     /// Sends a request for all waiting reads, unless one is in flight.
     fn request_read_index(&mut self, now: Instant) {
         let Some(to) = self.leader() else { return };
-        if self.forwarded_reads.open.is_some() || self.forwarded_reads.waiting.is_empty() {
-            return;
+        if self.forwarded_reads.needs_request() {
+            let context = self.forwarded_reads.open_request(now + self.read_retry_interval());
+            self.send_read_index(to, context);
         }
-        self.forwarded_reads.last.counter += 1;
-        let context = self.forwarded_reads.last;
-        let readers = std::mem::take(&mut self.forwarded_reads.waiting);
-        let again_at = now + self.read_retry_interval();
-        self.forwarded_reads.open = Some(ReadIndexRequest { context, readers, again_at });
-        self.send_read_index(to, context);
     }
 
     /// The leader takes the request as proof that this server has voted in no later term. A
@@ -411,14 +284,10 @@ impl Raft {
 
     /// Retries the current request when it is due: it or its response may be lost.
     pub(super) fn retry_read_index(&mut self, now: Instant) {
-        let interval = self.read_retry_interval();
-        let Some(open) = self.forwarded_reads.open.as_mut().filter(|open| now >= open.again_at)
-        else {
-            return;
-        };
-        open.again_at = now + interval;
-        let context = open.context;
-        if let Some(to) = self.leader() {
+        if self.forwarded_reads.ask_again_at().is_some_and(|due| now >= due)
+            && let Some(context) = self.forwarded_reads.postpone(now + self.read_retry_interval())
+            && let Some(to) = self.leader()
+        {
             self.send_read_index(to, context);
         }
     }
@@ -436,8 +305,7 @@ impl Raft {
             return;
         }
         // The response to an earlier request may have an index from before these reads began.
-        let open = self.forwarded_reads.open.take_if(|request| request.context == context);
-        let Some(ReadIndexRequest { readers, .. }) = open else { return };
+        let Some(readers) = self.forwarded_reads.take_answered(context) else { return };
         // A leader that responds by its lease has sent no heartbeat with this commit index.
         self.learn_commit_index(at, LogIndex(0));
         readers.into_iter().for_each(|ticket| self.effect(Effect::ServeRead { ticket, at }));
@@ -447,9 +315,7 @@ impl Raft {
     /// Refuses all waiting reads after the leader has changed. Clients retry at the new leader.
     pub(super) fn abandon_forwarded_reads(&mut self) {
         let leader = self.leader();
-        let open = self.forwarded_reads.open.take().map(|request| request.readers);
-        let waiting = std::mem::take(&mut self.forwarded_reads.waiting);
-        for ticket in open.unwrap_or_default().into_iter().chain(waiting) {
+        for ticket in self.forwarded_reads.take_all() {
             self.refuse(ticket, Refusal::NotLeader { leader });
         }
     }

@@ -42,46 +42,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::{Deserialize, Serialize};
-
-use super::message::Message;
+use super::message::{Message, RecoveryAnswer};
+use super::parts::recovery::Recovery;
 use super::quorum::quorum;
 use super::state::{HardState, Raft};
 use kvraft_types::known_bugs::{Bug, HostBug, RepairBug};
 use kvraft_types::{Instant, LogIndex, NodeId, Term};
 
-/// Vote of a server that may have voted for any candidate, in its term or in a later one.
-pub(super) const UNKNOWN_VOTE: NodeId = HardState::UNKNOWN_VOTE;
-
-/// Round in the responses of a recovering server. It tells the leader not to count them. No leader
-/// reaches this number, and it is still small enough for a transport that refuses huge ones.
-pub(super) const UNCOUNTED: u64 = 1 << 59;
-
 /// Size of the random number in a question, which a transport must carry unchanged.
 pub const NONCE_BITS: u32 = 56;
-
-/// State of a recovery.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(super) struct Recovery {
-    nonce: u64,
-    answers: BTreeMap<NodeId, RecoveryAnswer>,
-}
-
-/// State of another server after the loss.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct RecoveryAnswer {
-    /// Its current term.
-    pub term: Term,
-    /// Term and index of its last entry.
-    pub last: (Term, LogIndex),
-    /// True if it leads that term.
-    pub is_leader: bool,
-    /// True if it and the recovering server are the only voters.
-    pub is_only_peer: bool,
-    /// True if it recovers too.
-    #[serde(default)]
-    pub is_recovering: bool,
-}
 
 /// The recovering server's side.
 impl Raft {
@@ -103,7 +72,7 @@ impl Raft {
             return;
         }
         self.begin_recovery();
-        self.set_hard_state(HardState { term, voted_for: Some(UNKNOWN_VOTE) });
+        self.set_hard_state(HardState { term, voted_for: Some(HardState::UNKNOWN_VOTE) });
         self.become_follower(now, term, self.known_leader());
     }
 

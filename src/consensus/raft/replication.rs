@@ -83,287 +83,15 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use super::log::Log;
-use super::message::{AppendResult, Message};
+use super::message::{AppendResult, Message, UNCOUNTED};
+use super::parts::pending_reads::PendingReads;
 use super::progress::{Progress, State, window_is_full};
-use super::read_index::PendingReads;
-use super::recovery::UNCOUNTED;
 use super::state::{Leader, Raft, RoleState};
 use crate::{Consensus, Effect, Entry, Payload, Proposal, Refusal};
 use kvraft_types::known_bugs::Bug;
 use kvraft_types::{Instant, LogIndex, NodeId, RequestId, Term, WriteId};
 
-/// Messages to a follower that is far behind are smaller by this factor, and as many more may be in
-/// flight. While one is read from the leader's disk, the next is on the network, a third is written
-/// and a fourth applied. Small messages also keep the leader responsive to its clients.
-const CATCH_UP_PARTS: usize = 4;
-
-/// The leader's side.
-impl Raft {
-    /// Becomes the leader: appends a no-op entry (§8) and replicates it.
-    pub(super) fn become_leader(&mut self, now: Instant) {
-        assert_eq!(self.hard_state.voted_for, Some(self.id()), "a leader has voted for itself");
-        let first_of_term = self.log.last_index().next();
-        // nextIndex and matchIndex are "reinitialized after election" (figure 2): other leaders may
-        // have changed the followers' logs since this server last led.
-        let progress: BTreeMap<NodeId, Progress> =
-            self.others().into_iter().map(|id| (id, Progress::new(now, first_of_term))).collect();
-        self.elections_won += 1;
-        let view = self.view(now, self.log.configuration());
-        self.adaptive.handover.note_election(&view, &self.adaptive.meter);
-        // A leader accepts no snapshots.
-        self.receiving = None;
-        self.role = RoleState::Leader(Box::new(Leader {
-            since: now,
-            last_commit: Instant::default(),
-            progress,
-            first_of_term,
-            heartbeat_due: now + self.config.heartbeat_interval,
-            reads: PendingReads::default(),
-            proposed: VecDeque::new(),
-            proposed_bytes: 0,
-            transfer: None,
-        }));
-        // "Upon election: send initial empty AppendEntries RPCs (heartbeat) to each server" (figure
-        // 2). Ours carry a no-op, because only an entry of this term commits the earlier ones.
-        self.append(Entry { term: self.term(), index: first_of_term, payload: Payload::Noop });
-        self.replicate(now);
-    }
-
-    /// "If command received from client: append entry to local log, respond after entry applied to
-    /// state machine" (figure 2). The driver responds, when it applies the entry.
-    pub(super) fn propose(&mut self, now: Instant, proposals: Vec<Proposal>) {
-        let before = self.log.last_index();
-        let mut batch_bytes = 0;
-        for proposal in proposals {
-            let (ticket, size) = (proposal.ticket, proposal.command.len());
-            match self.accept_proposal(proposal) {
-                Ok(true) => batch_bytes += size,
-                Ok(false) => {}
-                Err(why) => self.refuse(ticket, why),
-            }
-        }
-        let last = self.log.last_index();
-        if last > before
-            && let Some(leader) = self.leading_mut()
-        {
-            leader.proposed.push_back((last, batch_bytes));
-            self.replicate(now);
-        }
-    }
-
-    /// Accepts one command. Returns false if it is held back during a leadership transfer.
-    fn accept_proposal(&mut self, Proposal { ticket, command }: Proposal) -> Result<bool, Refusal> {
-        let limit = self.config.max_uncommitted_bytes;
-        let size = command.len();
-        let ignores_transfer = self.has_bug(Bug::TransferToLagging);
-        let known_leader = self.leader();
-        // Entries flow only from the leader to the followers (§5).
-        let Some(leader) = self.leading_mut() else {
-            return Err(Refusal::NotLeader { leader: known_leader });
-        };
-        // A successor could never catch up with a log that keeps growing (dissertation §3.10).
-        if let Some(transfer) = &mut leader.transfer
-            && !ignores_transfer
-        {
-            transfer.hold(Proposal { ticket, command }, limit)?;
-            return Ok(false);
-        }
-        // Without a quorum nothing is applied, and the entries would fill the memory.
-        if leader.proposed_bytes + size > limit {
-            return Err(Refusal::Busy);
-        }
-        leader.proposed_bytes += size;
-        self.append_next(ticket, Payload::Command(command));
-        Ok(true)
-    }
-
-    /// Appends an entry to the leader's log, and reports its index and term.
-    pub(super) fn append_next(&mut self, ticket: RequestId, payload: Payload) {
-        assert!(self.leading().is_some(), "only a leader creates entries (Log Matching, figure 3)");
-        let term = self.term();
-        let index = self.log.last_index().next();
-        self.append(Entry { term, index, payload });
-        self.effect(Effect::Accepted { ticket, index, term });
-    }
-
-    /// Sends all followers the entries that they lack, within their windows.
-    pub(super) fn replicate(&mut self, now: Instant) {
-        for id in self.others() {
-            self.replicate_to(now, id);
-        }
-    }
-
-    /// Sends `id` the entries that it lacks, within its window.
-    pub(super) fn replicate_to(&mut self, now: Instant, id: NodeId) {
-        while self.send_next(now, id) {}
-    }
-
-    /// Sends `id` one message with entries, or reads them from disk. Returns true if more can be
-    /// sent.
-    ///
-    /// "If last log index ≥ nextIndex for a follower: send AppendEntries RPC with log entries
-    /// starting at nextIndex" (figure 2).
-    fn send_next(&mut self, now: Instant, id: NodeId) -> bool {
-        let header = AppendHeader::of(self);
-        let Raft { role: RoleState::Leader(leader), log, effects, config, .. } = self else {
-            return false;
-        };
-        let Some(progress) = leader.progress.get_mut(&id) else { return false };
-        let next = progress.next_index;
-        let last = log.last_index();
-        assert!(progress.match_index < next, "acknowledged entries are not sent again");
-
-        // Until the response arrives, the leader does not know which entries the follower needs.
-        if matches!(progress.state, State::Snapshot(_) | State::Probe { sent: true }) {
-            return false;
-        }
-        // Only the snapshot still has the entries that a compaction has discarded (§7).
-        if next < log.first_index() {
-            self.begin_snapshot(now, id);
-            return false;
-        }
-        // A probe goes out even without entries, because it asks for the last common one.
-        if matches!(progress.state, State::Replicate(_)) {
-            let has_all_entries = next > last;
-            let is_only_on_disk = next < log.cached_from();
-            let parts = if is_only_on_disk { CATCH_UP_PARTS } else { 1 };
-            // A slow follower may cost the leader no more than its window (dissertation §10.2.2).
-            if has_all_entries || window_is_full(config, progress, parts) {
-                return false;
-            }
-            if is_only_on_disk {
-                // `log_read` sends the entries when they arrive.
-                if progress.reading_from.is_none() {
-                    progress.reading_from = Some(next);
-                    let to = log.cached_from().previous();
-                    let max_bytes = config.max_message_bytes / CATCH_UP_PARTS;
-                    effects.push(Effect::ReadLog { from: next, to, max_bytes });
-                }
-                return false;
-            }
-        }
-        let entries = log.slice(next, last, config.max_message_bytes);
-        send_entries(now, log, effects, (id, progress), header, entries)
-    }
-
-    /// Handles entries that were read from disk, for a follower or for the state machine.
-    pub(super) fn log_read(&mut self, now: Instant, from: LogIndex, mut entries: Vec<Entry>) {
-        // Entries may have been removed while they were read. The log still knows the term of the
-        // entry right before its first one, so the index is checked as well.
-        let is_in_log = |entry: &&Entry| {
-            entry.index >= self.log.first_index() && self.log.term(entry.index) == Some(entry.term)
-        };
-        entries.truncate(entries.iter().take_while(is_in_log).count());
-        self.log_read_for_applying(from, &entries);
-        for id in self.others() {
-            let header = AppendHeader::of(self);
-            let Raft { role: RoleState::Leader(leader), log, effects, config, .. } = self else {
-                return;
-            };
-            let Some(progress) = leader.progress.get_mut(&id) else { continue };
-            if progress.reading_from != Some(from) {
-                continue;
-            }
-            progress.reading_from = None;
-            // A response may have changed the follower's progress during the read.
-            let is_replicating = matches!(progress.state, State::Replicate(_));
-            let are_next = is_replicating && progress.next_index == from && !entries.is_empty();
-            if are_next && !window_is_full(config, progress, CATCH_UP_PARTS) {
-                send_entries(now, log, effects, (id, progress), header, entries.clone());
-            }
-            self.replicate_to(now, id);
-        }
-    }
-
-    /// Sends the heartbeats that "repeat during idle periods to prevent election timeouts" (figure
-    /// 2), and gives up on requests without a response.
-    pub(super) fn heartbeat(&mut self, now: Instant) {
-        let due = now + self.config.heartbeat_interval;
-        self.check_quorum(now);
-        self.maintain_transfer(now);
-        self.maintain_snapshot_transfers(now);
-        let Raft { role: RoleState::Leader(leader), adaptive, .. } = self else { return };
-        leader.heartbeat_due = due;
-        for (id, progress) in &mut leader.progress {
-            progress.give_up_overdue(now, adaptive.response_timeout(*id));
-        }
-        self.begin_lease_round(now);
-        self.send_heartbeats();
-    }
-
-    /// Sends a heartbeat with the newest round of reads to all followers.
-    pub(super) fn send_heartbeats(&mut self) {
-        self.send_heartbeats_to(|_| true);
-    }
-
-    /// Sends a heartbeat to the followers for which `is_wanted` is true.
-    pub(super) fn send_heartbeats_to(&mut self, is_wanted: impl Fn(&Progress) -> bool) {
-        let header = AppendHeader::of(self);
-        let Raft { role: RoleState::Leader(leader), log, effects, .. } = self else { return };
-        for (id, progress) in leader.progress.iter_mut().filter(|(_, progress)| is_wanted(progress))
-        {
-            progress.commit_notice_due = None;
-            let previous = match progress.state {
-                State::Probe { .. } => progress.next_index.previous(),
-                // The follower has this entry, even if the heartbeat overtakes later ones.
-                State::Replicate(_) | State::Snapshot(_) => progress.match_index,
-            };
-            let message = header.append_entries(log, previous, Vec::new());
-            effects.push(Effect::Send { to: *id, message, after: None });
-        }
-    }
-
-    /// Handles the response to AppendEntries (figure 2, rules for leaders).
-    pub(super) fn append_entries_reply(
-        &mut self,
-        now: Instant,
-        from: NodeId,
-        term: Term,
-        round: u64,
-        result: AppendResult,
-    ) {
-        // Since an earlier term, another leader may have replaced the acknowledged entries.
-        if term < self.term() {
-            return;
-        }
-        let timeout = self.adaptive.response_timeout(from);
-        let limit = self.longest_election_timeout();
-        let Raft { role: RoleState::Leader(leader), log, .. } = self else { return };
-        let Some(progress) = leader.progress.get_mut(&from) else { return };
-        progress.last_heard = Some(now);
-        match round {
-            UNCOUNTED => progress.note_uncounted(result),
-            _ => progress.note_counted(round, result),
-        }
-        match result {
-            // "If successful: update nextIndex and matchIndex for follower" (figure 2).
-            AppendResult::Matched(index) => {
-                progress.matched(now, index, timeout);
-                progress.count_passes(now, log.last_index(), limit);
-            }
-            AppendResult::Stale => {}
-            // "If AppendEntries fails because of log inconsistency: decrement nextIndex and retry".
-            AppendResult::Conflict { rejected, term, index } => {
-                // A delayed response must not send the search back to where it has already been.
-                let is_current = match progress.state {
-                    State::Probe { .. } => rejected == progress.next_index.previous(),
-                    State::Replicate(_) => rejected > progress.match_index,
-                    State::Snapshot(_) => false,
-                };
-                if is_current {
-                    progress.probe_from(next_index_after_conflict(log, rejected, term, index));
-                }
-                self.remind(from, rejected);
-            }
-        }
-        self.advance_commit(now);
-        self.confirm_reads(now);
-        self.replicate_to(now, from);
-        self.maybe_send_timeout_now(from);
-    }
-}
-
-/// The follower's side.
+/// The follower's side (figure 2, AppendEntries RPC).
 impl Raft {
     /// Handles AppendEntries (figure 2, AppendEntries RPC, receiver).
     pub(super) fn append_entries(&mut self, now: Instant, from: NodeId, message: Message) {
@@ -420,24 +148,6 @@ impl Raft {
         self.reply_to_append(from, round, AppendResult::Matched(matched), write);
     }
 
-    /// Responds to AppendEntries, once `write` is durable.
-    fn reply_to_append(
-        &mut self,
-        to: NodeId,
-        round: u64,
-        result: AppendResult,
-        write: Option<WriteId>,
-    ) {
-        // A server that has lost a part of its log may count for no commit and no read.
-        let is_uncounted = self.recovery.is_some() && result != AppendResult::Stale;
-        let round = if is_uncounted { UNCOUNTED } else { round };
-        self.send_durably(
-            to,
-            Message::AppendEntriesReply { term: self.term(), round, result },
-            write,
-        );
-    }
-
     /// Stores `entries`, which end at `last_new` and follow an entry that this log has.
     fn merge_entries(&mut self, last_new: LogIndex, entries: Vec<Entry>) {
         let is_known = |entry: &&Entry| {
@@ -482,6 +192,298 @@ impl Raft {
                 let index = self.log.last_index().next();
                 AppendResult::Conflict { rejected, term: Term(0), index }
             }
+        }
+    }
+
+    /// Responds to AppendEntries, once `write` is durable.
+    fn reply_to_append(
+        &mut self,
+        to: NodeId,
+        round: u64,
+        result: AppendResult,
+        write: Option<WriteId>,
+    ) {
+        // A server that has lost a part of its log may count for no commit and no read.
+        let is_uncounted = self.recovery.is_some() && result != AppendResult::Stale;
+        let round = if is_uncounted { UNCOUNTED } else { round };
+        self.send_durably(
+            to,
+            Message::AppendEntriesReply { term: self.term(), round, result },
+            write,
+        );
+    }
+}
+
+/// The leader's side (figure 2, rules for leaders).
+impl Raft {
+    /// Becomes the leader: appends a no-op entry (§8) and replicates it.
+    pub(super) fn become_leader(&mut self, now: Instant) {
+        assert_eq!(self.hard_state.voted_for, Some(self.id()), "a leader has voted for itself");
+        let first_of_term = self.log.last_index().next();
+        // nextIndex and matchIndex are "reinitialized after election" (figure 2): other leaders may
+        // have changed the followers' logs since this server last led.
+        let progress: BTreeMap<NodeId, Progress> =
+            self.others().into_iter().map(|id| (id, Progress::new(now, first_of_term))).collect();
+        self.elections_won += 1;
+        let view = self.view(now, self.log.configuration());
+        self.adaptive.handover.note_election(&view, &self.adaptive.meter);
+        // A leader accepts no snapshots.
+        self.receiving = None;
+        self.role = RoleState::Leader(Box::new(Leader {
+            since: now,
+            last_commit: Instant::default(),
+            progress,
+            first_of_term,
+            heartbeat_due: now + self.config.heartbeat_interval,
+            reads: PendingReads::default(),
+            proposed: VecDeque::new(),
+            proposed_bytes: 0,
+            transfer: None,
+        }));
+        // "Upon election: send initial empty AppendEntries RPCs (heartbeat) to each server" (figure
+        // 2). Ours carry a no-op, because only an entry of this term commits the earlier ones.
+        self.append(Entry { term: self.term(), index: first_of_term, payload: Payload::Noop });
+        self.replicate(now);
+    }
+
+    /// Sends the heartbeats that "repeat during idle periods to prevent election timeouts" (figure
+    /// 2), and gives up on requests without a response.
+    pub(super) fn heartbeat(&mut self, now: Instant) {
+        let due = now + self.config.heartbeat_interval;
+        self.check_quorum(now);
+        self.maintain_transfer(now);
+        self.maintain_snapshot_transfers(now);
+        let Raft { role: RoleState::Leader(leader), adaptive, .. } = self else { return };
+        leader.heartbeat_due = due;
+        for (id, progress) in &mut leader.progress {
+            progress.give_up_overdue(now, adaptive.response_timeout(*id));
+        }
+        self.begin_lease_round(now);
+        self.send_heartbeats();
+    }
+
+    /// "If command received from client: append entry to local log, respond after entry applied to
+    /// state machine" (figure 2). The driver responds, when it applies the entry.
+    pub(super) fn propose(&mut self, now: Instant, proposals: Vec<Proposal>) {
+        let before = self.log.last_index();
+        let mut batch_bytes = 0;
+        for proposal in proposals {
+            let (ticket, size) = (proposal.ticket, proposal.command.len());
+            match self.accept_proposal(proposal) {
+                Ok(true) => batch_bytes += size,
+                Ok(false) => {}
+                Err(why) => self.refuse(ticket, why),
+            }
+        }
+        let last = self.log.last_index();
+        if last > before
+            && let Some(leader) = self.leading_mut()
+        {
+            leader.proposed.push_back((last, batch_bytes));
+            self.replicate(now);
+        }
+    }
+
+    /// Handles the response to AppendEntries (figure 2, rules for leaders).
+    pub(super) fn append_entries_reply(
+        &mut self,
+        now: Instant,
+        from: NodeId,
+        term: Term,
+        round: u64,
+        result: AppendResult,
+    ) {
+        // Since an earlier term, another leader may have replaced the acknowledged entries.
+        if term < self.term() {
+            return;
+        }
+        let timeout = self.adaptive.response_timeout(from);
+        let limit = self.longest_election_timeout();
+        let Raft { role: RoleState::Leader(leader), log, .. } = self else { return };
+        let Some(progress) = leader.progress.get_mut(&from) else { return };
+        progress.last_heard = Some(now);
+        match round {
+            UNCOUNTED => progress.note_uncounted(result),
+            _ => progress.note_counted(round, result),
+        }
+        match result {
+            // "If successful: update nextIndex and matchIndex for follower" (figure 2).
+            AppendResult::Matched(index) => {
+                progress.matched(now, index, timeout);
+                progress.count_passes(now, log.last_index(), limit);
+            }
+            AppendResult::Stale => {}
+            // "If AppendEntries fails because of log inconsistency: decrement nextIndex and retry".
+            AppendResult::Conflict { rejected, term, index } => {
+                // A delayed response must not send the search back to where it has already been.
+                let is_current = match progress.state {
+                    State::Probe { .. } => rejected == progress.next_index.previous(),
+                    State::Replicate(_) => rejected > progress.match_index,
+                    State::Snapshot(_) => false,
+                };
+                if is_current {
+                    progress.probe_from(next_index_after_conflict(log, rejected, term, index));
+                }
+                self.remind(from, rejected);
+            }
+        }
+        self.advance_commit(now);
+        self.confirm_reads(now);
+        self.replicate_to(now, from);
+        self.maybe_send_timeout_now(from);
+    }
+
+    /// Sends `id` one message with entries, or reads them from disk. Returns true if more can be
+    /// sent.
+    ///
+    /// "If last log index ≥ nextIndex for a follower: send AppendEntries RPC with log entries
+    /// starting at nextIndex" (figure 2).
+    fn send_next(&mut self, now: Instant, id: NodeId) -> bool {
+        let header = AppendHeader::of(self);
+        let Raft { role: RoleState::Leader(leader), log, effects, config, .. } = self else {
+            return false;
+        };
+        let Some(progress) = leader.progress.get_mut(&id) else { return false };
+        let next = progress.next_index;
+        let last = log.last_index();
+        assert!(progress.match_index < next, "acknowledged entries are not sent again");
+
+        // Until the response arrives, the leader does not know which entries the follower needs.
+        if matches!(progress.state, State::Snapshot(_) | State::Probe { sent: true }) {
+            return false;
+        }
+        // Only the snapshot still has the entries that a compaction has discarded (§7).
+        if next < log.first_index() {
+            self.begin_snapshot(now, id);
+            return false;
+        }
+        // A probe goes out even without entries, because it asks for the last common one.
+        if matches!(progress.state, State::Replicate(_)) {
+            let has_all_entries = next > last;
+            let is_only_on_disk = next < log.cached_from();
+            let parts = if is_only_on_disk { CATCH_UP_PARTS } else { 1 };
+            // A slow follower may cost the leader no more than its window (dissertation §10.2.2).
+            if has_all_entries || window_is_full(config, progress, parts) {
+                return false;
+            }
+            if is_only_on_disk {
+                // `log_read` sends the entries when they arrive.
+                if progress.reading_from.is_none() {
+                    progress.reading_from = Some(next);
+                    let to = log.cached_from().previous();
+                    let max_bytes = config.max_message_bytes / CATCH_UP_PARTS;
+                    effects.push(Effect::ReadLog { from: next, to, max_bytes });
+                }
+                return false;
+            }
+        }
+        let entries = log.slice(next, last, config.max_message_bytes);
+        send_entries(now, log, effects, (id, progress), header, entries)
+    }
+}
+
+/// Messages to a follower that is far behind are smaller by this factor, and as many more may be in
+/// flight. While one is read from the leader's disk, the next is on the network, a third is written
+/// and a fourth applied. Small messages also keep the leader responsive to its clients.
+const CATCH_UP_PARTS: usize = 4;
+
+/// The leader's helpers: limits, heartbeats, and entries that are only on disk.
+impl Raft {
+    /// Accepts one command. Returns false if it is held back during a leadership transfer.
+    fn accept_proposal(&mut self, Proposal { ticket, command }: Proposal) -> Result<bool, Refusal> {
+        let limit = self.config.max_uncommitted_bytes;
+        let size = command.len();
+        let ignores_transfer = self.has_bug(Bug::TransferToLagging);
+        let known_leader = self.leader();
+        // Entries flow only from the leader to the followers (§5).
+        let Some(leader) = self.leading_mut() else {
+            return Err(Refusal::NotLeader { leader: known_leader });
+        };
+        // A successor could never catch up with a log that keeps growing (dissertation §3.10).
+        if let Some(transfer) = &mut leader.transfer
+            && !ignores_transfer
+        {
+            transfer.hold(Proposal { ticket, command }, limit)?;
+            return Ok(false);
+        }
+        // Without a quorum nothing is applied, and the entries would fill the memory.
+        if leader.proposed_bytes + size > limit {
+            return Err(Refusal::Busy);
+        }
+        leader.proposed_bytes += size;
+        self.append_next(ticket, Payload::Command(command));
+        Ok(true)
+    }
+
+    /// Appends an entry to the leader's log, and reports its index and term.
+    pub(super) fn append_next(&mut self, ticket: RequestId, payload: Payload) {
+        assert!(self.leading().is_some(), "only a leader creates entries (Log Matching, figure 3)");
+        let term = self.term();
+        let index = self.log.last_index().next();
+        self.append(Entry { term, index, payload });
+        self.effect(Effect::Accepted { ticket, index, term });
+    }
+
+    /// Sends all followers the entries that they lack, within their windows.
+    pub(super) fn replicate(&mut self, now: Instant) {
+        for id in self.others() {
+            self.replicate_to(now, id);
+        }
+    }
+
+    /// Sends `id` the entries that it lacks, within its window.
+    pub(super) fn replicate_to(&mut self, now: Instant, id: NodeId) {
+        while self.send_next(now, id) {}
+    }
+
+    /// Sends a heartbeat with the newest round of reads to all followers.
+    pub(super) fn send_heartbeats(&mut self) {
+        self.send_heartbeats_to(|_| true);
+    }
+
+    /// Sends a heartbeat to the followers for which `is_wanted` is true.
+    pub(super) fn send_heartbeats_to(&mut self, is_wanted: impl Fn(&Progress) -> bool) {
+        let header = AppendHeader::of(self);
+        let Raft { role: RoleState::Leader(leader), log, effects, .. } = self else { return };
+        for (id, progress) in leader.progress.iter_mut().filter(|(_, progress)| is_wanted(progress))
+        {
+            progress.commit_notice_due = None;
+            let previous = match progress.state {
+                State::Probe { .. } => progress.next_index.previous(),
+                // The follower has this entry, even if the heartbeat overtakes later ones.
+                State::Replicate(_) | State::Snapshot(_) => progress.match_index,
+            };
+            let message = header.append_entries(log, previous, Vec::new());
+            effects.push(Effect::Send { to: *id, message, after: None });
+        }
+    }
+
+    /// Handles entries that were read from disk, for a follower or for the state machine.
+    pub(super) fn log_read(&mut self, now: Instant, from: LogIndex, mut entries: Vec<Entry>) {
+        // Entries may have been removed while they were read. The log still knows the term of the
+        // entry right before its first one, so the index is checked as well.
+        let is_in_log = |entry: &&Entry| {
+            entry.index >= self.log.first_index() && self.log.term(entry.index) == Some(entry.term)
+        };
+        entries.truncate(entries.iter().take_while(is_in_log).count());
+        self.log_read_for_applying(from, &entries);
+        for id in self.others() {
+            let header = AppendHeader::of(self);
+            let Raft { role: RoleState::Leader(leader), log, effects, config, .. } = self else {
+                return;
+            };
+            let Some(progress) = leader.progress.get_mut(&id) else { continue };
+            if progress.reading_from != Some(from) {
+                continue;
+            }
+            progress.reading_from = None;
+            // A response may have changed the follower's progress during the read.
+            let is_replicating = matches!(progress.state, State::Replicate(_));
+            let are_next = is_replicating && progress.next_index == from && !entries.is_empty();
+            if are_next && !window_is_full(config, progress, CATCH_UP_PARTS) {
+                send_entries(now, log, effects, (id, progress), header, entries.clone());
+            }
+            self.replicate_to(now, id);
         }
     }
 }

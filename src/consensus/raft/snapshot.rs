@@ -1,5 +1,3 @@
-// Why this file is long: it is one chapter, which a student reads from top to bottom.
-
 //! Log compaction with snapshots (§7; dissertation chapter 5).
 //!
 //! # Problem
@@ -86,298 +84,16 @@
 //! - Durability: the simulator covers the known bugs `compaction-gap` and
 //!   `snapshot-ahead-of-state`, which need a disk and a state machine.
 
-use std::time::Duration;
-
-use serde::{Deserialize, Serialize};
-
-use super::apply::ApplyProgress;
 use super::message::{Message, SnapshotResult};
+use super::parts::applying::ApplyProgress;
+use super::parts::snapshots::{MAX_WINDOW, SnapshotReceive, SnapshotSend};
 use super::progress::{Progress, State};
 use super::state::{Raft, RoleState};
-use crate::{Config, Effect, SnapshotChunk, SnapshotMetadata, SnapshotTransfer};
+use crate::{Effect, SnapshotChunk, SnapshotMetadata, SnapshotTransfer};
 use kvraft_types::known_bugs::{Bug, RepairBug};
 use kvraft_types::{Instant, LogIndex, NodeId, Term, WriteId};
 
-/// Snapshot that the leader is sending to a follower.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(super) struct SnapshotSend {
-    pub index: LogIndex,
-    term: Term,
-    /// Number of bytes that the follower has stored.
-    bytes: u64,
-    /// Position of the next chunk to send.
-    next: u64,
-    /// Number of chunks that may be in flight.
-    window: u64,
-    chunk: ChunkStage,
-    /// Start of the timeout for the next response.
-    pub(super) since: Instant,
-    /// Number of times that the follower has lost or rejected all chunks, up to [`MAX_RESTARTS`].
-    pub(super) restarts: u32,
-}
-
-/// Number of restarts after which the pause stops growing. It is then 16 election timeouts.
-const MAX_RESTARTS: u32 = 6;
-
-/// Maximum number of chunks in flight. With the default size, they fill a link of 100 Mbit/s with a
-/// round trip of 300 ms.
-const MAX_WINDOW: u64 = 16;
-
-/// Stage of the next chunk.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-enum ChunkStage {
-    /// Waiting for room in the window.
-    Waiting,
-    /// Waiting for the end of the pause before a transfer starts over.
-    Paused,
-    /// Being read from disk.
-    Reading,
-    /// There is none, because the last chunk was sent.
-    Finished,
-}
-
-impl SnapshotSend {
-    /// Continues with one chunk after the `bytes` that the follower has stored.
-    fn resume(&mut self, now: Instant, bytes: u64) {
-        let chunk = ChunkStage::Waiting;
-        *self = SnapshotSend { bytes, next: bytes, window: 1, chunk, since: now, ..*self };
-    }
-
-    /// Handles the follower's report that it has stored `bytes`.
-    fn acknowledge(&mut self, now: Instant, bytes: u64) {
-        if self.bytes < bytes && bytes <= self.next {
-            self.bytes = bytes;
-            self.since = now;
-            self.window = (self.window + 1).min(MAX_WINDOW);
-        } else if bytes != self.bytes || self.window > 1 {
-            // An unchanged position reports a gap, and only the first such report counts. The
-            // follower may also have more than was sent, from an earlier attempt of this leader.
-            self.resume(now, bytes);
-        }
-    }
-
-    /// Handles the follower's report that it has nothing. Each chunk in flight causes such a
-    /// report, so only the loss of acknowledged chunks counts as a further restart.
-    fn start_over(&mut self, now: Instant) {
-        let is_loss = self.bytes > 0;
-        self.restarts = (self.restarts + u32::from(is_loss)).clamp(1, MAX_RESTARTS);
-        self.acknowledge(now, 0);
-        if is_loss && self.restarts > 1 {
-            self.chunk = ChunkStage::Paused;
-        }
-    }
-
-    /// Returns true if a response is overdue, or if the pause is over.
-    fn is_due(&self, now: Instant, response_timeout: Duration) -> bool {
-        let timeouts = match self.chunk {
-            ChunkStage::Reading => return false,
-            ChunkStage::Paused => 1 << self.restarts.saturating_sub(2),
-            ChunkStage::Waiting | ChunkStage::Finished => 1,
-        };
-        now.since(self.since) > response_timeout * timeouts
-    }
-}
-
-/// Snapshot that this server is receiving from a leader.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(super) struct SnapshotReceive {
-    transfer: SnapshotTransfer,
-    /// Number of chunks that are being written.
-    writing: u64,
-}
-
-/// Snapshots of this server, and compaction.
-impl Raft {
-    /// Handles the completion of a snapshot of this server: its file is durable.
-    pub(super) fn snapshot_saved(&mut self, index: LogIndex) {
-        assert!(index <= self.applying.applied, "a snapshot covers unapplied entries");
-        assert!(index <= self.durability.index, "a snapshot covers entries that are not durable");
-        if index <= self.log.snapshot().index {
-            return;
-        }
-        // The covered entries stay until the mark is durable, or a crash would leave a gap (§7).
-        let mark = self.log.cover(index);
-        let draft = self.draft();
-        draft.snapshot = Some(mark);
-        let seq = draft.seq;
-        let keep = self.config.keep_entries;
-        self.compactions.push_back((seq, LogIndex(index.0.saturating_sub(keep))));
-    }
-
-    /// Discards the entries whose compaction waited for the write `seq`, except those that a
-    /// follower needs to catch up.
-    pub(super) fn compact(&mut self, now: Instant, seq: WriteId) {
-        while let Some((_, to)) = self.compactions.pop_front_if(|(after, _)| *after <= seq) {
-            let limit = self.longest_election_timeout();
-            let followers = self.leading().into_iter().flat_map(|leader| leader.progress.values());
-            let needed = followers.filter(|progress| progress.is_catching_up(now, limit));
-            let needed = needed.map(Progress::covered).min().unwrap_or(to);
-            self.discard_up_to(to.min(needed));
-        }
-    }
-
-    /// Discards the entries up to `to`, except those after a snapshot that is being sent: the
-    /// follower will need them next.
-    pub(super) fn discard_up_to(&mut self, to: LogIndex) {
-        let sending = self.leading().into_iter().flat_map(|leader| leader.progress.values());
-        let needed = sending.filter_map(Progress::snapshot).min().unwrap_or(to);
-        let to = to.min(needed);
-        // After a reset the log in memory has none of these entries, but its files may.
-        if to > LogIndex(0) {
-            self.log.compact(to);
-            self.effect(Effect::Compact { to });
-        }
-    }
-}
-
-/// The leader's side.
-impl Raft {
-    /// Begins to send the snapshot to a follower whose next entries are discarded, if the follower
-    /// responds.
-    pub(super) fn begin_snapshot(&mut self, now: Instant, id: NodeId) {
-        let response_timeout = self.adaptive.response_timeout(id);
-        let Raft { role: RoleState::Leader(leader), log, .. } = self else { return };
-        let Some(progress) = leader.progress.get_mut(&id) else { return };
-        let SnapshotMetadata { index, term, .. } = *log.snapshot();
-        // A transfer to a dead follower would keep the snapshot and the log from being removed.
-        if progress.last_heard.is_none_or(|heard| now.since(heard) > response_timeout) {
-            return;
-        }
-        let chunk = ChunkStage::Waiting;
-        let sending = SnapshotSend {
-            index,
-            term,
-            bytes: 0,
-            next: 0,
-            window: 1,
-            chunk,
-            since: now,
-            restarts: 0,
-        };
-        progress.state = State::Snapshot(sending);
-        self.read_chunk(id);
-    }
-
-    /// Reads the next chunk for follower `to` from disk, if the window has room.
-    fn read_chunk(&mut self, to: NodeId) {
-        let Config { snapshot_chunk_bytes: max_bytes, max_in_flight_bytes, .. } = self.config;
-        let newest = (self.log.snapshot().index, self.log.snapshot().term);
-        let Some(sending) = self.sending(to) else { return };
-        let in_flight = sending.next - sending.bytes;
-        let has_room = in_flight.div_ceil(max_bytes.max(1) as u64) < sending.window
-            && in_flight < max_in_flight_bytes.max(1) as u64;
-        if has_room && sending.chunk == ChunkStage::Waiting {
-            if sending.next == 0 && sending.restarts > 0 {
-                (sending.index, sending.term) = newest;
-            }
-            sending.chunk = ChunkStage::Reading;
-            let (index, offset) = (sending.index, sending.next);
-            self.effect(Effect::ReadSnapshot { to, index, offset, max_bytes });
-        }
-    }
-
-    fn sending(&mut self, to: NodeId) -> Option<&mut SnapshotSend> {
-        match &mut self.leading_mut()?.progress.get_mut(&to)?.state {
-            State::Snapshot(sending) => Some(sending),
-            State::Probe { .. } | State::Replicate(_) => None,
-        }
-    }
-
-    /// Sends a chunk that was read from disk.
-    pub(super) fn snapshot_read(
-        &mut self,
-        now: Instant,
-        to: NodeId,
-        (index, offset): (LogIndex, u64),
-        chunk: Option<SnapshotChunk>,
-    ) {
-        let term = self.term();
-        let Some(sending) = self.sending(to) else { return };
-        if (sending.index, sending.next, sending.chunk) != (index, offset, ChunkStage::Reading) {
-            return;
-        }
-        let Some(SnapshotChunk { data, done }) = chunk else {
-            // The file is damaged, or a newer snapshot has replaced it.
-            self.restart_from_probe(to);
-            return;
-        };
-        sending.chunk = if done { ChunkStage::Finished } else { ChunkStage::Waiting };
-        sending.next += data.len() as u64;
-        sending.since = now;
-        let snapshot_term = sending.term;
-        let snapshot_index = index;
-        self.send(
-            to,
-            Message::InstallSnapshot { term, snapshot_index, snapshot_term, offset, data, done },
-        );
-        self.read_chunk(to);
-    }
-
-    fn restart_from_probe(&mut self, id: NodeId) {
-        let Some(leader) = self.leading_mut() else { return };
-        if let Some(progress) = leader.progress.get_mut(&id) {
-            progress.probe_from(progress.match_index.next());
-        }
-    }
-
-    /// Resends chunks without a response, and gives up on followers that are silent. Called with
-    /// each heartbeat.
-    pub(super) fn maintain_snapshot_transfers(&mut self, now: Instant) {
-        let Raft { role: RoleState::Leader(leader), adaptive, .. } = self else { return };
-        let mut again = Vec::new();
-        for (id, progress) in &mut leader.progress {
-            let response_timeout = adaptive.response_timeout(*id);
-            let silent =
-                progress.last_heard.is_none_or(|heard| now.since(heard) > response_timeout * 4);
-            let State::Snapshot(sending) = &mut progress.state else { continue };
-            if silent {
-                progress.probe_from(progress.match_index.next());
-            } else if sending.is_due(now, response_timeout) {
-                sending.resume(now, sending.bytes);
-                again.push(*id);
-            }
-        }
-        again.into_iter().for_each(|id| self.read_chunk(id));
-    }
-
-    /// Handles the response to InstallSnapshot (figure 13).
-    pub(super) fn install_snapshot_reply(
-        &mut self,
-        now: Instant,
-        from: NodeId,
-        term: Term,
-        index: LogIndex,
-        result: SnapshotResult,
-    ) {
-        // Since an earlier term, another leader may have changed the follower's log.
-        if term != self.term() {
-            return;
-        }
-        let timeout = self.adaptive.response_timeout(from);
-        let Some(leader) = self.leading_mut() else { return };
-        let Some(progress) = leader.progress.get_mut(&from) else { return };
-        progress.last_heard = Some(now);
-        match result {
-            SnapshotResult::Installed => {
-                progress.matched(now, index, timeout);
-                self.advance_commit(now);
-                self.replicate_to(now, from);
-            }
-            SnapshotResult::Received { bytes } => {
-                let never_starts_over = self.config.bugs.is(RepairBug::RejectedSnapshotResent);
-                if let Some(sending) = self.sending(from).filter(|sending| sending.index == index) {
-                    match bytes {
-                        0 if !never_starts_over => sending.start_over(now),
-                        _ => sending.acknowledge(now, bytes),
-                    }
-                    self.read_chunk(from);
-                }
-            }
-        }
-    }
-}
-
-/// The follower's side.
+/// The follower's side (figure 13).
 impl Raft {
     /// Handles InstallSnapshot (figure 13, InstallSnapshot RPC, receiver).
     pub(super) fn install_snapshot(&mut self, now: Instant, from: NodeId, message: Message) {
@@ -423,54 +139,6 @@ impl Raft {
         self.effect(Effect::WriteSnapshot { index, term: snapshot_term, offset, chunk });
     }
 
-    /// Returns true if a snapshot up to `index` has arrived too late. Installing it would undo
-    /// entries that this server has applied and acknowledged.
-    fn is_outdated(&self, index: LogIndex) -> bool {
-        if self.has_bug(Bug::OldSnapshotInstalled) {
-            return false;
-        }
-        index <= self.commit_index
-    }
-
-    fn reply_received(&mut self, to: NodeId, snapshot_index: LogIndex, bytes: u64) {
-        let result = SnapshotResult::Received { bytes };
-        let term = self.term();
-        self.send_durably(to, Message::InstallSnapshotReply { term, snapshot_index, result }, None);
-    }
-
-    /// Reports to the leader that all entries up to the snapshot's index are present, once `write`
-    /// is durable.
-    fn reply_installed(&mut self, to: NodeId, snapshot_index: LogIndex, write: Option<WriteId>) {
-        let result = SnapshotResult::Installed;
-        let reply = Message::InstallSnapshotReply { term: self.term(), snapshot_index, result };
-        self.send_durably(to, reply, write);
-    }
-
-    /// Handles the completion of a chunk's write.
-    pub(super) fn snapshot_written(&mut self, index: LogIndex, bytes: u64) {
-        let Some(receiving) =
-            self.receiving.as_mut().filter(|receiving| receiving.transfer.index == index)
-        else {
-            return;
-        };
-        receiving.writing = receiving.writing.saturating_sub(1);
-        // The disk knows best: it may have refused a chunk.
-        if receiving.writing == 0 {
-            (receiving.transfer.next, receiving.transfer.is_complete) = (bytes, false);
-        }
-        let from = receiving.transfer.from;
-        self.reply_received(from, index, bytes);
-    }
-
-    /// Handles a snapshot that is damaged or found no space: the leader must start over.
-    pub(super) fn snapshot_rejected(&mut self, index: LogIndex) {
-        if let Some(receiving) =
-            self.receiving.take_if(|receiving| receiving.transfer.index == index)
-        {
-            self.reply_received(receiving.transfer.from, index, 0);
-        }
-    }
-
     /// Installs a complete, verified and durable snapshot: resets the state machine, and continues
     /// the log after the snapshot (figure 13, steps 5–8).
     pub(super) fn snapshot_received(&mut self, mark: SnapshotMetadata) {
@@ -510,5 +178,228 @@ impl Raft {
         self.effect(Effect::InstallSnapshot { index });
         self.reply_installed(from, index, Some(seq));
         self.apply_committed();
+    }
+
+    /// Returns true if a snapshot up to `index` has arrived too late. Installing it would undo
+    /// entries that this server has applied and acknowledged.
+    fn is_outdated(&self, index: LogIndex) -> bool {
+        if self.has_bug(Bug::OldSnapshotInstalled) {
+            return false;
+        }
+        index <= self.commit_index
+    }
+
+    /// Handles the completion of a chunk's write.
+    pub(super) fn snapshot_written(&mut self, index: LogIndex, bytes: u64) {
+        let Some(receiving) =
+            self.receiving.as_mut().filter(|receiving| receiving.transfer.index == index)
+        else {
+            return;
+        };
+        receiving.writing = receiving.writing.saturating_sub(1);
+        // The disk knows best: it may have refused a chunk.
+        if receiving.writing == 0 {
+            (receiving.transfer.next, receiving.transfer.is_complete) = (bytes, false);
+        }
+        let from = receiving.transfer.from;
+        self.reply_received(from, index, bytes);
+    }
+
+    /// Handles a snapshot that is damaged or found no space: the leader must start over.
+    pub(super) fn snapshot_rejected(&mut self, index: LogIndex) {
+        if let Some(receiving) =
+            self.receiving.take_if(|receiving| receiving.transfer.index == index)
+        {
+            self.reply_received(receiving.transfer.from, index, 0);
+        }
+    }
+
+    fn reply_received(&mut self, to: NodeId, snapshot_index: LogIndex, bytes: u64) {
+        let result = SnapshotResult::Received { bytes };
+        let term = self.term();
+        self.send_durably(to, Message::InstallSnapshotReply { term, snapshot_index, result }, None);
+    }
+
+    /// Reports to the leader that all entries up to the snapshot's index are present, once `write`
+    /// is durable.
+    fn reply_installed(&mut self, to: NodeId, snapshot_index: LogIndex, write: Option<WriteId>) {
+        let result = SnapshotResult::Installed;
+        let reply = Message::InstallSnapshotReply { term: self.term(), snapshot_index, result };
+        self.send_durably(to, reply, write);
+    }
+}
+
+/// The leader's side.
+impl Raft {
+    /// Begins to send the snapshot to a follower whose next entries are discarded, if the follower
+    /// responds.
+    pub(super) fn begin_snapshot(&mut self, now: Instant, id: NodeId) {
+        let response_timeout = self.adaptive.response_timeout(id);
+        let Raft { role: RoleState::Leader(leader), log, .. } = self else { return };
+        let Some(progress) = leader.progress.get_mut(&id) else { return };
+        let SnapshotMetadata { index, term, .. } = *log.snapshot();
+        // A transfer to a dead follower would keep the snapshot and the log from being removed.
+        if progress.last_heard.is_none_or(|heard| now.since(heard) > response_timeout) {
+            return;
+        }
+        progress.state = State::Snapshot(SnapshotSend::new(now, index, term));
+        self.read_chunk(id);
+    }
+
+    /// Reads the next chunk for follower `to` from disk, if the window has room.
+    fn read_chunk(&mut self, to: NodeId) {
+        let Raft { role: RoleState::Leader(leader), log, config, effects, .. } = self else {
+            return;
+        };
+        let Some(progress) = leader.progress.get_mut(&to) else { return };
+        if let State::Snapshot(sending) = &mut progress.state
+            && let Some(offset) = sending.begin_read(config, log.snapshot())
+        {
+            let max_bytes = config.snapshot_chunk_bytes;
+            effects.push(Effect::ReadSnapshot { to, index: sending.index, offset, max_bytes });
+        }
+    }
+
+    /// Sends a chunk that was read from disk.
+    pub(super) fn snapshot_read(
+        &mut self,
+        now: Instant,
+        to: NodeId,
+        (index, offset): (LogIndex, u64),
+        chunk: Option<SnapshotChunk>,
+    ) {
+        let term = self.term();
+        let Some(sending) = self.sending(to) else { return };
+        if !sending.is_reading(index, offset) {
+            return;
+        }
+        let Some(chunk) = chunk else {
+            // The file is damaged, or a newer snapshot has replaced it.
+            self.restart_from_probe(to);
+            return;
+        };
+        sending.note_sent(now, &chunk);
+        let SnapshotChunk { data, done } = chunk;
+        let snapshot_term = sending.term;
+        let snapshot_index = index;
+        self.send(
+            to,
+            Message::InstallSnapshot { term, snapshot_index, snapshot_term, offset, data, done },
+        );
+        self.read_chunk(to);
+    }
+
+    /// Handles the response to InstallSnapshot (figure 13).
+    pub(super) fn install_snapshot_reply(
+        &mut self,
+        now: Instant,
+        from: NodeId,
+        term: Term,
+        index: LogIndex,
+        result: SnapshotResult,
+    ) {
+        // Since an earlier term, another leader may have changed the follower's log.
+        if term != self.term() {
+            return;
+        }
+        let timeout = self.adaptive.response_timeout(from);
+        let Some(leader) = self.leading_mut() else { return };
+        let Some(progress) = leader.progress.get_mut(&from) else { return };
+        progress.last_heard = Some(now);
+        match result {
+            SnapshotResult::Installed => {
+                progress.matched(now, index, timeout);
+                self.advance_commit(now);
+                self.replicate_to(now, from);
+            }
+            SnapshotResult::Received { bytes } => {
+                let never_starts_over = self.config.bugs.is(RepairBug::RejectedSnapshotResent);
+                if let Some(sending) = self.sending(from).filter(|sending| sending.index == index) {
+                    match bytes {
+                        0 if !never_starts_over => sending.start_over(now),
+                        _ => sending.acknowledge(now, bytes),
+                    }
+                    self.read_chunk(from);
+                }
+            }
+        }
+    }
+
+    /// Resends chunks without a response, and gives up on followers that are silent. Called with
+    /// each heartbeat.
+    pub(super) fn maintain_snapshot_transfers(&mut self, now: Instant) {
+        let Raft { role: RoleState::Leader(leader), adaptive, .. } = self else { return };
+        let mut again = Vec::new();
+        for (id, progress) in &mut leader.progress {
+            let response_timeout = adaptive.response_timeout(*id);
+            let silent =
+                progress.last_heard.is_none_or(|heard| now.since(heard) > response_timeout * 4);
+            let State::Snapshot(sending) = &mut progress.state else { continue };
+            if silent {
+                progress.probe_from(progress.match_index.next());
+            } else if sending.is_due(now, response_timeout) {
+                sending.retry(now);
+                again.push(*id);
+            }
+        }
+        again.into_iter().for_each(|id| self.read_chunk(id));
+    }
+
+    fn restart_from_probe(&mut self, id: NodeId) {
+        let Some(leader) = self.leading_mut() else { return };
+        if let Some(progress) = leader.progress.get_mut(&id) {
+            progress.probe_from(progress.match_index.next());
+        }
+    }
+
+    fn sending(&mut self, to: NodeId) -> Option<&mut SnapshotSend> {
+        match &mut self.leading_mut()?.progress.get_mut(&to)?.state {
+            State::Snapshot(sending) => Some(sending),
+            State::Probe { .. } | State::Replicate(_) => None,
+        }
+    }
+}
+
+/// Snapshots of this server, and compaction.
+impl Raft {
+    /// Handles the completion of a snapshot of this server: its file is durable.
+    pub(super) fn snapshot_saved(&mut self, index: LogIndex) {
+        assert!(index <= self.applying.applied, "a snapshot covers unapplied entries");
+        assert!(index <= self.durability.index, "a snapshot covers entries that are not durable");
+        if index <= self.log.snapshot().index {
+            return;
+        }
+        // The covered entries stay until the mark is durable, or a crash would leave a gap (§7).
+        let mark = self.log.cover(index);
+        let draft = self.draft();
+        draft.snapshot = Some(mark);
+        let seq = draft.seq;
+        let keep = self.config.keep_entries;
+        self.compactions.push_back((seq, LogIndex(index.0.saturating_sub(keep))));
+    }
+
+    /// Discards the entries whose compaction waited for the write `seq`, except those that a
+    /// follower needs to catch up.
+    pub(super) fn compact(&mut self, now: Instant, seq: WriteId) {
+        while let Some((_, to)) = self.compactions.pop_front_if(|(after, _)| *after <= seq) {
+            let limit = self.longest_election_timeout();
+            let followers = self.leading().into_iter().flat_map(|leader| leader.progress.values());
+            let needed = followers.filter(|progress| progress.is_catching_up(now, limit));
+            let needed = needed.map(Progress::covered).min().unwrap_or(to);
+            self.discard_up_to(to.min(needed));
+        }
+    }
+
+    /// Discards the entries up to `to`, except those after a snapshot that is being sent: the
+    /// follower will need them next.
+    pub(super) fn discard_up_to(&mut self, to: LogIndex) {
+        let sending = self.leading().into_iter().flat_map(|leader| leader.progress.values());
+        let needed = sending.filter_map(Progress::snapshot).min().unwrap_or(to);
+        let to = to.min(needed);
+        // After a reset the log in memory has none of these entries, but its files may.
+        if to > LogIndex(0) {
+            self.log.compact(to);
+            self.effect(Effect::Compact { to });
+        }
     }
 }

@@ -48,38 +48,12 @@
 
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
-
 use super::message::Message;
+use super::parts::transfer::Transfer;
 use super::state::{Raft, RoleState};
 use crate::{Consensus, Proposal, Refusal};
 use kvraft_types::known_bugs::Bug;
 use kvraft_types::{Instant, NodeId, RequestId, Term};
-
-/// Transfer in progress.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(super) struct Transfer {
-    pub to: NodeId,
-    ticket: Option<RequestId>,
-    /// Time at which the leader gives up.
-    pub(super) deadline: Instant,
-    /// Client commands held back during the transfer.
-    held: Vec<Proposal>,
-    held_bytes: usize,
-}
-
-impl Transfer {
-    /// Holds a command back until the transfer ends.
-    pub fn hold(&mut self, proposal: Proposal, limit: usize) -> Result<(), Refusal> {
-        let total = self.held_bytes + proposal.command.len() + std::mem::size_of::<Proposal>();
-        if total > limit {
-            return Err(Refusal::Busy);
-        }
-        self.held_bytes = total;
-        self.held.push(proposal);
-        Ok(())
-    }
-}
 
 impl Raft {
     /// Handles a request to transfer the leadership to `to`, or to the best other voter.
@@ -149,7 +123,7 @@ impl Raft {
         let deadline = now + timeout;
         let Some(leader) = self.leading_mut() else { return };
         assert!(leader.transfer.is_none(), "a second transfer would drop the held commands");
-        leader.transfer = Some(Transfer { to, ticket, deadline, held: Vec::new(), held_bytes: 0 });
+        leader.transfer = Some(Transfer::new(to, ticket, deadline));
         self.maybe_send_timeout_now(to);
         self.replicate_to(now, to);
     }
@@ -210,13 +184,13 @@ impl Raft {
         if let Some(ticket) = transfer.ticket {
             self.refuse(ticket, Refusal::TransferFailed { to: transfer.to });
         }
-        self.propose(now, transfer.held);
+        self.propose(now, transfer.into_held());
     }
 
     /// Refuses the held commands after the leadership has ended. The request for the transfer gets
     /// no response: its outcome shows in who leads next.
     pub(super) fn abandon_transfer(&mut self, transfer: Option<Transfer>) {
-        let held = transfer.map(|transfer| transfer.held).unwrap_or_default();
+        let held = transfer.map(Transfer::into_held).unwrap_or_default();
         for Proposal { ticket, .. } in held {
             self.refuse(ticket, Refusal::NotLeader { leader: None });
         }

@@ -13,8 +13,7 @@
 //!
 //! [`Effect::PeerRejected`]: crate::Effect::PeerRejected
 
-use super::message::{AppendResult, Message, SnapshotResult};
-use super::recovery::UNCOUNTED;
+use super::message::{AppendResult, Message, SnapshotResult, UNCOUNTED};
 use super::state::Raft;
 use crate::{Consensus, Entry, Payload};
 use kvraft_types::{LogIndex, NodeId, Term};

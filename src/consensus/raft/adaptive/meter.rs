@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::handover::Report;
 use super::peer::{Latency, Peer, RoundTrips, Samples, next_estimate};
+use super::report::Report;
 use super::{Decision, LONG_PERIODS, PERIOD_HEARTBEATS, RECENT_PERIODS, STEADY_PERIODS, View};
 use crate::raft::quorum::reached;
 use crate::{Config, Entry};

@@ -13,6 +13,7 @@
 pub mod handover;
 mod meter;
 mod peer;
+pub mod report;
 #[cfg(test)]
 mod tests;
 pub mod timeouts;
@@ -23,9 +24,10 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::{Config, Configuration};
-use handover::{HandoverRule, Report};
+use handover::HandoverRule;
 use kvraft_types::{Instant, NodeId, Term};
 use meter::Meter;
+use report::Report;
 use timeouts::AdaptiveTimeouts;
 
 /// Greatest length of a period of measurement, in heartbeat intervals.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::handover::Report;
+use super::report::Report;
 use kvraft_types::Instant;
 
 /// Time that each lost ping adds to the round trip of its period. It does not depend on the number

@@ -54,7 +54,7 @@ fn only_a_large_and_lasting_difference_moves_a_leader() {
 
 #[test]
 fn after_a_needless_handover_only_a_much_slower_leader_leaves() {
-    let baseline = Some(handover::Baseline { commit: ms(100), throughput: Some(1 << 20) });
+    let baseline = Some(report::Baseline { commit: ms(100), throughput: Some(1 << 20) });
     assert_eq!(lead(|_| 150, Report { baseline, ..peers(2) }).1, None);
     assert!(lead(|_| 300, Report { baseline, ..peers(2) }).1.is_some());
 }
