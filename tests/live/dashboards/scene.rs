@@ -255,6 +255,7 @@ impl Scene {
     #[track_caller]
     fn hold(&mut self, check: impl Fn(&Scene, &Look) -> Result<(), String>) -> Look {
         let mut right_looks = 0;
+        let mut last_problem = String::new();
         wait_for(|| {
             self.wait_for_new_scrape();
             let look = self.look();
@@ -262,10 +263,13 @@ impl Scene {
                 right_looks = 0;
                 let Look { overview, alerts, status, clients } = &look;
                 let said = format!("{} {}", status["health"], status["problems"]);
-                return Err(format!("{problem}\n{said}\n{clients:?}\n{alerts:?}{overview}"));
+                last_problem = format!("{problem}\n{said}\n{clients:?}\n{alerts:?}{overview}");
+                return Err(last_problem.clone());
             }
             right_looks += 1;
-            require!(right_looks >= STEADY_LOOKS);
+            if right_looks < STEADY_LOOKS {
+                return Err(format!("the state does not last; it was:\n{last_problem}"));
+            }
             Ok(look)
         })
     }

@@ -140,7 +140,8 @@ fn slow_links_raise_the_election_timeout_and_then_stop_the_clients() {
             && seconds("Election timeout", "node 1 current") > configured
             && seconds("Latencies behind the timeout", "node 1 round trip") > Some(0.4)
     });
-    inject(cluster, "delay 1500ms");
+    // With a round trip of under five seconds, a write on the leader would still succeed at times.
+    inject(cluster, "delay 3s");
     scene.expect_health(Health::NotReady, |_| Ok(()));
     scene.repair(cluster);
 }
