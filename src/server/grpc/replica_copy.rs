@@ -89,6 +89,18 @@ impl CopyPublisher {
         self.published.subscribe()
     }
 
+    /// Returns the number of subscriptions.
+    pub fn readers(&self) -> usize {
+        self.published.receiver_count()
+    }
+
+    /// Returns true if a thread that takes the newest copy sees all that `replica` has applied.
+    pub fn has_published(&self, replica: &Replica<impl Consensus, impl Disk>) -> bool {
+        let published = self.published.borrow();
+        published.state.as_ref().map(StateMachine::applied_index)
+            == replica.with_state(StateMachine::applied_index)
+    }
+
     /// Replaces the published copy. Wakes the threads only if open streams may have to act.
     pub fn publish(&self, copy: ReplicaCopy) {
         let mut other = Arc::new(copy);
@@ -102,7 +114,7 @@ impl CopyPublisher {
     /// Drops the copy before a turn, if only the replica's `own` thread reads. Nobody can read
     /// during the turn then, and the replica changes its data in place.
     pub fn withdraw_unless_shared(&self, own: &CurrentCopy) {
-        if self.published.receiver_count() == 1 {
+        if self.readers() == 1 {
             self.published.send_replace(Arc::clone(&self.empty));
             own.current.replace(Arc::clone(&self.empty));
         }

@@ -246,6 +246,10 @@ impl<C: WireFormat, D: Disk> EventLoop<C, D> {
     }
 
     fn dispatch_outputs(&self, outputs: Vec<Output<C::Message>>) {
+        assert!(
+            self.publisher.has_published(&self.replica.borrow()),
+            "every thread can read a write before its reply leaves"
+        );
         let now = self.clock.true_now();
         let mut peers = self.peers.borrow_mut();
         peers.release(now);

@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt;
 use tokio::task::AbortHandle;
 
 use super::admin_requests::InFlightAdminRequests;
@@ -77,5 +78,11 @@ impl Drop for AbortOnDrop {
 }
 
 pub fn spawn(server: impl Future<Output = ()> + 'static) -> AbortOnDrop {
-    AbortOnDrop(tokio::task::spawn_local(server).abort_handle())
+    AbortOnDrop(spawn_detached(server))
+}
+
+/// Starts a task that lives long. Without the box, tokio's code for a task would be compiled again
+/// for each caller.
+pub fn spawn_detached(task: impl Future<Output = ()> + 'static) -> AbortHandle {
+    tokio::task::spawn_local(task.boxed_local()).abort_handle()
 }

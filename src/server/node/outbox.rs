@@ -51,7 +51,8 @@ impl<J> Outbox<J> {
     /// Drops a job, unless it has left.
     pub fn withdraw(&self, ticket: Ticket) {
         if ticket.batch == self.sent_batches.get() {
-            self.batch.borrow_mut()[ticket.position] = None;
+            let job = self.batch.borrow_mut()[ticket.position].take();
+            assert!(job.is_some(), "a ticket names one job");
         }
     }
 
@@ -61,7 +62,9 @@ impl<J> Outbox<J> {
             self.has_jobs.notified().await;
             let Ok(room) = channel.reserve().await else { return };
             self.sent_batches.update(|count| count + 1);
-            room.send(self.batch.take());
+            let batch = self.batch.take();
+            assert!(!batch.is_empty(), "a thread is woken only for jobs");
+            room.send(batch);
         }
     }
 }

@@ -211,7 +211,10 @@ impl Feed {
 
     /// Reads a piece of the history for the first watch that is behind.
     fn catch_up(&mut self, watch: &Rc<Watcher>) -> FeedOutput {
-        let (number, catch_up_batch) = (watch.number, &mut self.catch_up_batch);
+        assert_eq!(watch.sync_state.get(), SyncState::Behind, "a watch has one source at a time");
+        assert_eq!(watch.queued.get(), 0, "the history must not overtake the queue");
+        let number = watch.number;
+        let catch_up_batch = &mut self.catch_up_batch;
         let history = &self.hub.history;
         let read = |machine: &_| catch_up_batch.read(machine, &mut history.borrow_mut(), watch);
         let Some(piece) = self.hub.peek(read) else { return FeedOutput::Nothing };

@@ -208,6 +208,7 @@ impl Hub {
         let mut budget = self.budget.limits.watch_step;
         let mut state = self.state.borrow_mut();
         loop {
+            state.assert_invariants();
             self.deliver(&mut state, &mut budget);
             if budget == 0 {
                 return true;
@@ -299,6 +300,7 @@ impl Hub {
             let members = group.members(*last_watch, budget.div_ceil(WAKE_COST));
             for (_, watch) in &members {
                 *budget = budget.saturating_sub(if watch.queue.is_empty() { WAKE_COST } else { 1 });
+                assert_eq!(watch.sync_state.get(), SyncState::Synced, "a group has no others");
                 // A watch that was added meanwhile has received this revision or does not want it.
                 if watch.next.get() > (*revision, 0) {
                     continue;
@@ -328,10 +330,13 @@ impl Hub {
     /// were sent or are in its queue.
     fn fall_behind(&self, watch: &Rc<Watcher>, from: Revision) {
         watch.next.set(watch.next.get().max((from, 0)));
-        watch.sync_state.set(SyncState::Behind);
+        let before = watch.sync_state.replace(SyncState::Behind);
+        assert_ne!(before, SyncState::Removed, "a watch that has ended does not return");
         watch.queue.behind.borrow_mut().push_back(Rc::clone(watch));
         watch.queue.wakeup.notify_one();
-        lock(&self.totals).stats.behind += 1;
+        let stats = &mut lock(&self.totals).stats;
+        stats.behind += 1;
+        assert!(stats.behind <= stats.watches, "a watch is behind at most once");
     }
 
     /// Adds a watch that begins at a revision. `now` is the current revision of the machine.
@@ -437,6 +442,14 @@ impl Hub {
 }
 
 impl HubState {
+    fn assert_invariants(&self) {
+        assert!(self.done <= self.at.0, "a revision is examined before it is delivered");
+        if let Some(Delivery { revision, .. }) = self.delivery {
+            assert!(self.gathered.is_empty(), "revisions are delivered one at a time");
+            assert_eq!(self.at, (Revision(revision.0 + 1), 0), "a revision is delivered whole");
+        }
+    }
+
     /// Records that everything up to `now` is delivered or concerns no watch.
     fn advance_to(&mut self, now: Revision) {
         self.at = (Revision(now.0 + 1), 0);
@@ -450,7 +463,8 @@ impl HubState {
         }
         let next = (Revision(now.0 + 1), 0);
         watch.next.set(watch.next.get().max(next));
-        watch.sync_state.set(SyncState::Synced);
+        let before = watch.sync_state.replace(SyncState::Synced);
+        assert_eq!(before, SyncState::Behind, "a watch joins the index once, and before its end");
         self.index.insert(&watch.range, watch.event_filter, watch.number, Rc::clone(watch));
     }
 

@@ -99,6 +99,7 @@ impl FeedQueue {
     pub fn pop(&self) -> Option<Batch> {
         let batch = self.queue.borrow_mut().pop_front()?;
         self.bytes.set(self.bytes.get() - batch.bytes);
+        assert!(!self.is_empty() || self.bytes.get() == 0, "an empty queue counts no bytes");
         batch.watch.queued.set(batch.watch.queued.get() - 1);
         Some(batch)
     }

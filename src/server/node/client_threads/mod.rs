@@ -19,7 +19,7 @@ use futures::future::join_all;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::coop::consume_budget;
 
-use crate::node_parts::{AbortOnDrop, NodeParts, spawn};
+use crate::node_parts::{AbortOnDrop, NodeParts, spawn, spawn_detached};
 use crate::outbox::{self, Batch, Outbox};
 use crate::peer::WireFormat;
 use crate::replica_link::{BackendSettings, ClientJob, ReplicaJob, ReplicaSide};
@@ -85,6 +85,8 @@ impl ClientThreads {
             let connections = Arc::default();
             started.threads.push(ClientThread { jobs, connections, stop, handle, _tasks });
         }
+        // The publisher withdraws its copy during a turn unless it knows of every other reader.
+        assert!(node.publisher.readers() > count, "each thread has subscribed to the copies");
         Ok(started)
     }
 
@@ -95,11 +97,11 @@ impl ClientThreads {
     /// Gives a connection to the thread that has the fewest.
     pub fn serve(&self, accepted: Accepted) {
         let load = |thread: &&ClientThread| Arc::strong_count(&thread.connections);
-        let Some(thread) = self.threads.iter().min_by_key(load) else { return };
+        let thread = self.threads.iter().min_by_key(load).expect("the node has client threads");
         let counted = Arc::clone(&thread.connections);
         thread.jobs.push(Box::new(move |server| {
             let serving = Rc::clone(server).serve_accepted(accepted);
-            tokio::task::spawn_local(async move {
+            spawn_detached(async move {
                 serving.await;
                 drop(counted);
             });

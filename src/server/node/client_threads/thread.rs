@@ -6,9 +6,10 @@ use std::rc::Rc;
 use std::thread::JoinHandle;
 
 use tokio::sync::{mpsc, oneshot};
-use tokio::task::{LocalSet, spawn_local};
+use tokio::task::LocalSet;
 
 use crate::event_loop::LINGER;
+use crate::node_parts::spawn_detached;
 use crate::outbox::{Batch, Outbox};
 use crate::replica_link::{BackendSettings, ClientJob, ReplicaJob, Route};
 use kvraft_grpc::read_batcher::{ReadGroups, RequestCount};
@@ -52,12 +53,12 @@ impl ThreadSetup {
         let reads = ReadGroups::new(&Runtime::Tokio, self.read_requests, move |timeout| {
             confirming.call(move |replica| replica.reads.enqueue(timeout))
         });
-        spawn_local(outbox.run(self.to_replica));
-        spawn_local(reader.hub.clone().run());
-        spawn_local(reader.clone().follow_replica());
+        spawn_detached(outbox.run(self.to_replica));
+        spawn_detached(reader.hub.clone().run());
+        spawn_detached(reader.clone().follow_replica());
         let backend = self.settings.backend(route.clone(), reader, reads, Pacer::default());
         let server = Rc::new((self.create_server)(server_parts(backend, route)));
-        spawn_local(run_jobs(self.jobs, server));
+        spawn_detached(run_jobs(self.jobs, server));
     }
 }
 
