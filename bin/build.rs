@@ -1,7 +1,8 @@
-//! Sets `KVRAFT_PROFILE`, the kind of build that the programs report, and links the quick build.
+//! Sets the kind of build and the commit that the programs report, and links the quick build.
 
 use std::env;
 use std::path::Path;
+use std::process::Command;
 
 fn main() {
     println!("cargo:rerun-if-changed=bin/build.rs");
@@ -9,6 +10,9 @@ fn main() {
     let is_release = env::var("PROFILE").is_ok_and(|profile| profile == "release");
     let profile = if is_release { "full" } else { "quick" };
     println!("cargo:rustc-env=KVRAFT_PROFILE={profile}");
+    if let Some(commit) = commit_of_installation() {
+        println!("cargo:rustc-env=KVRAFT_COMMIT={commit}");
+    }
 
     // Unoptimised code has so many relocations that they take 40 % of a short command, and the
     // tests run thousands. The servers and the full build keep their random addresses.
@@ -22,4 +26,15 @@ fn main() {
             println!("cargo:rustc-link-arg-tests=-no-pie");
         }
     }
+}
+
+/// Returns the commit that `cargo install --git` has checked out. In a developer's clone, `make`
+/// passes the commit instead, because running this script for each commit would rebuild all tests.
+fn commit_of_installation() -> Option<String> {
+    // Cargo marks its own checkouts, and never changes them.
+    if !Path::new(".cargo-ok").exists() || !Path::new(".git").exists() {
+        return None;
+    }
+    let output = Command::new("git").args(["rev-parse", "--short=12", "HEAD"]).output().ok()?;
+    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }

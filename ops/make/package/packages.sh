@@ -104,6 +104,8 @@ cargo_install() {
         --root "$stage/installed/$1" "${@:2}")
 }
 cargo_install git --locked --git "file://$PWD" kvraft
+[[ $("$stage/installed/git/bin/kvctl" --version) = *"$(git rev-parse --short=12 HEAD)"* ]] ||
+    die "the programs of \`cargo install --git\` do not name their commit"
 # The crates are not published, so each takes the place of its entry in the registry.
 patches=()
 for crate in "$out"/crates/*.crate; do
