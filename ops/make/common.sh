@@ -231,9 +231,9 @@ build_dist_node() {
 build_quick() {
     need_build_tools
     bin=$target/debug
-    announce_build quick "4 to 11"
-    # Building an example too selects the features of `make test`, which then reuses every crate.
-    cargo build --locked --package kvraft "${without_jemalloc[@]}" --bins --example test_cluster \
+    announce_build quick "5 to 11"
+    # --benches builds nothing, but selects the features of `make test`, which reuses each crate.
+    cargo build --locked --package kvraft "${without_jemalloc[@]}" --bins --benches \
         ${FEATURES:+--features "$FEATURES"} "$@"
 }
 

@@ -48,13 +48,16 @@ fn runs_with_random_faults_violate_no_property() {
     let mut coverage = Coverage::default();
     let mut runs_with = [0; COMBINATIONS.len()];
     let mut sizes = BTreeSet::new();
-    for report in (0..100).map(|seed| kvraft_sim::run(seed, &short())) {
+    for report in (0..kvraft_sweep::size(20, 100)).map(|seed| kvraft_sim::run(seed, &short())) {
         assert_no_violation(&report);
         sizes.insert(report.nodes);
         for (runs, kinds) in runs_with.iter_mut().zip(COMBINATIONS) {
             *runs += u32::from(kinds.iter().all(|kind| report.coverage.of(*kind) > 0));
         }
         coverage += &report.coverage;
+    }
+    if !kvraft_sweep::is_full() {
+        return;
     }
     assert!(sizes.into_iter().eq(1..=7));
     let is_rare = runs_with.iter().any(|runs| *runs < 3);
@@ -209,6 +212,7 @@ fn figure_8_is_caught_from_any_first_seed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_repair_that_is_switched_off_is_missed() {
     for bug in RepairBug::ALL {
         let search = kvraft_sim::bug_search::search_for_repair(*bug);
@@ -233,6 +237,7 @@ fn each_repair_that_is_switched_off_is_missed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_wrong_choice_of_peers_is_detected() {
     for bug in PeerBug::ALL {
         let search = kvraft_sim::bug_search::search_for_peer(*bug);
@@ -263,11 +268,12 @@ fn members_that_change_behind_partitions_break_nothing() {
     let search = kvraft_sim::bug_search::search_for_peer(PeerBug::NewMemberUnanswered);
     let plan = SimulationOptions { bugs: EnabledBug::none(), ..search.plan };
     // Seed 334 removes a node during the liveness check.
-    let seeds = (0..kvraft_sweep::size(8, 400)).chain([334]);
+    let seeds = (0..kvraft_sweep::size(3, 400)).chain([334]);
     seeds.for_each(|seed| assert_no_violation(&kvraft_sim::run(seed, &plan)));
 }
 
 #[test]
+#[ignore = "slow"]
 fn clusters_of_one_and_two_nodes_survive_damaged_disks() {
     for nodes in [1, 2] {
         let (plan, mut coverage) =

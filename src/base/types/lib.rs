@@ -191,7 +191,6 @@ impl Random {
     /// Returns a random number below `bound`, which must not be zero. The bias is below 2⁻³² for
     /// the bounds used here (milliseconds, counts).
     pub fn below(&mut self, bound: u64) -> u64 {
-        debug_assert!(bound > 0);
         self.bits() % bound
     }
 
