@@ -19,7 +19,8 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[3]
 CRATES = (
-    "src/consensus",
+    "src/consensus/core-api",
+    "src/consensus/raft",
     "src/store/replica",
     "src/store/storage",
     "src/store/kv",

@@ -14,7 +14,8 @@
 //!
 //! - *A node is paused.* The notification waits in its socket until it resumes. The client does not
 //!   wait for that: the response lists the nodes that have not confirmed.
-//! - *The supervisor dies during a pause.* A timed pause has a [guard](kvraft_host::process::guard).
+//! - *The supervisor dies during a pause.* A timed pause has a
+//!   [guard](kvraft_host::process::guard).
 //! - *An operator or another program starts or resumes a node.* The faults that kept it down or
 //!   paused lose that node, and end with their last one.
 //! - *The members change.* Each fault is [resolved again](kvraft_chaos::for_members).

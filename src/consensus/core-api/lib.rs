@@ -142,8 +142,8 @@ pub trait Consensus: Clone + Hash + Eq + Debug + Serialize + DeserializeOwned {
         None
     }
 
-    /// Returns `Some` while the core recovers [from a loss](CoreHardState::after_loss), with the members
-    /// whose answers it lacks.
+    /// Returns `Some` while the core recovers [from a loss](CoreHardState::after_loss), with the
+    /// members whose answers it lacks.
     fn recovering(&self) -> Option<BTreeSet<NodeId>> {
         None
     }

@@ -41,7 +41,8 @@
 //! | lastApplied | [`apply`](super::apply) | no: the state machine restarts from its snapshot |
 //! | nextIndex\[\], matchIndex\[\] | [`progress`](super::progress) | no: set by each new leader |
 //!
-//! [`step`](crate::Consensus::step) is the only entry point. It handles one event at a time, to completion.
+//! [`step`](crate::Consensus::step) is the only entry point. It handles one event at a time, to
+//! completion.
 //!
 //! # What can go wrong
 //! 1. S1 votes for S2 in term 5, and crashes before the vote is on disk.

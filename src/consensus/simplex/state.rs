@@ -149,26 +149,29 @@ impl Consensus for Simplex {
     }
 
     fn status(&self) -> Status {
-        let mut status = Status::default();
-        status.id = self.id();
-        status.role = self.checkpoint().role;
-        status.term = self.view;
-        status.leader = self.leader();
-        status.commit_index = self.chain.committed_index;
-        status.applied_index = self.applying.applied;
-        status.first_index = self.snapshots.compacted.next();
-        (status.last_term, status.last_index) = self.last_entry();
-        status.durable_index = match self.recovery {
-            Some(_) => status.last_index,
-            None => self.chain.durable_index(self.durable),
-        };
-        status.snapshot_index = self.snapshots.newest.0;
-        status.configuration = self.configuration.clone();
-        status.pending_reads = self.reads.count();
-        status.uncommitted_bytes = self.voters.iter().map(|id| self.pool.bytes_from(id)).sum();
+        let (last_term, last_index) = self.last_entry();
         let missed = |id: NodeId| (id, self.proposer_times.missed_turns(id));
-        status.missed_turns = self.voters.iter().map(missed).collect();
-        status
+        Status {
+            id: self.id(),
+            role: self.checkpoint().role,
+            term: self.view,
+            leader: self.leader(),
+            commit_index: self.chain.committed_index,
+            applied_index: self.applying.applied,
+            first_index: self.snapshots.compacted.next(),
+            last_term,
+            last_index,
+            durable_index: match self.recovery {
+                Some(_) => last_index,
+                None => self.chain.durable_index(self.durable),
+            },
+            snapshot_index: self.snapshots.newest.0,
+            configuration: self.configuration.clone(),
+            pending_reads: self.reads.count(),
+            uncommitted_bytes: self.voters.iter().map(|id| self.pool.bytes_from(id)).sum(),
+            missed_turns: self.voters.iter().map(missed).collect(),
+            ..Status::default()
+        }
     }
 
     fn group_commit(&self) -> Option<GroupCommit> {

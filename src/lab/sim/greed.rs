@@ -1,4 +1,5 @@
-//! A greedy client, and the checks that a node at its [limits](kvraft_types::limits::Limits) still serves.
+//! A greedy client, and the checks that a node at its [limits](kvraft_types::limits::Limits) still
+//! serves.
 //!
 //! The client comes in bursts. Each asks for as much of one kind as it can get, and reads nothing.
 //! When the faults have ended, it does so on all nodes at once, beside a modest client.

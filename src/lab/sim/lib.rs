@@ -25,10 +25,10 @@
 //! end), `damage_limit` (promises to damaged clusters), `slowness` (liveness on slow links and
 //! disks), `greed` (overload), `readers` (client threads), [`server_settings`],
 //! [`trace_logs`] (logs in the trace),
-//! [`saved_run`] (runs in files). The [`scenario_runner`] runs [scenarios](kvraft_chaos::scenario) written
-//! by users, and a [`script`] lets a test drive a run.
-//! Some seeds have [`users`] with different rights, and some standalone [`hosts`]. Everything that
-//! depends on the consensus core is behind [`SimulatedCore`], for [`raft`] and [`simplex`].
+//! [`saved_run`] (runs in files). The [`scenario_runner`] runs [scenarios](kvraft_chaos::scenario)
+//! written by users, and a [`script`] lets a test drive a run. Some seeds have [`users`] with
+//! different rights, and some standalone [`hosts`]. Everything that depends on the consensus core
+//! is behind [`SimulatedCore`], for [`raft`] and [`simplex`].
 //!
 //! # Caveats
 //! The simulator finds only what it can produce. It does not cover races inside one step of a

@@ -2,9 +2,9 @@
 //!
 //! # The rule
 //! Each call needs a share of the node's [budget](kvraft_net::memory_budget). Its method, and the
-//! other calls of its connection, decide [how soon](kvraft_types::limits::ledger) it is refused. Most
-//! calls need nothing else. For larger messages a call has one reservation, its *room*, which its
-//! response takes over from its request. So a call cannot keep one while it waits for another.
+//! other calls of its connection, decide [how soon](kvraft_types::limits::ledger) it is refused.
+//! Most calls need nothing else. For larger messages a call has one reservation, its *room*, which
+//! its response takes over from its request. So a call cannot keep one while it waits for another.
 //!
 //! | message | is reserved | if there is no room |
 //! |---|---|---|

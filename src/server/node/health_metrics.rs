@@ -25,6 +25,7 @@ pub fn report(
             "1 if this node is in touch with the others and can store entries.";
     }
     for (&member, &trouble) in &view.troubles {
+        let missed = missed_turns.get(&member).copied().unwrap_or(0);
         report! { registry;
             Gauge "kvraft_member_health_info" {health: Trouble::label(trouble), member: member}
                 = true,
@@ -32,7 +33,7 @@ pub fn report(
             Gauge "kvraft_member_impaired" {member: member} = trouble.is_some(),
                 "1 if the member has a problem that `kvctl cluster status` would name. Only a \
                  leader judges other members.";
-            Counter "kvraft_missed_turns_total" {member: member} = *missed_turns.get(&member).unwrap_or(&0),
+            Counter "kvraft_missed_turns_total" {member: member} = missed,
                 "Views of a Byzantine cluster that were skipped while the member was their \
                  proposer.";
         }

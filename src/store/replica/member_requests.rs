@@ -25,9 +25,8 @@
 //! Of `n` voters, the leader needs `q(n) = n / 2 + 1` in reach, or it does not lead.
 //!
 //! 1. The new member is a learner. No majority includes it, however long it takes to start.
-//! 2. It becomes a voter only while it is reachable and has caught up
-//!    ([`membership`](kvraft_consensus::raft::membership)). At that moment `q(n)` voters are
-//!    reachable, and with the new one `q(n) + 1`. That is at least `q(n + 1)`.
+//! 2. It becomes a voter only while it is reachable and has caught up (Raft §6). At that moment
+//!    `q(n)` voters are reachable, and with the new one `q(n) + 1`. That is at least `q(n + 1)`.
 //! 3. The change itself is joint: both the old and the new majority commit it.
 //!
 //! So the check above does not prevent a loss of the majority. It keeps a promise to clients: after

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use kvraft_consensus::raft::{HardState, Message, };
+use kvraft_consensus::raft::{HardState, Message};
 use kvraft_consensus::{Config, Consensus, CoreHardState, Input, Role};
 use kvraft_types::{Instant, NodeId};
 

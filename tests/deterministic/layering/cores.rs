@@ -1,4 +1,4 @@
-//! The code above `consensus` does not know which core it drives.
+//! The code above the cores does not know which core it drives.
 
 use super::scan::words;
 use super::sources;
@@ -7,7 +7,7 @@ use super::sources;
 const ADAPTERS: &[(&str, &str)] = &[
     ("src/server/node/peer/raft_messages.rs", "encodes its messages"),
     ("src/server/node/peer/packed_messages.rs", "encodes its messages"),
-    ("src/consensus/core-api/printer/", "describes its messages"),
+    ("src/consensus/core-api/algorithm.rs", "lists the cores for the settings"),
     ("src/lab/sim/raft/", "checks its properties"),
     ("src/learn/stepper/", "explains its steps, and checks its properties"),
     ("src/base/types/known_bugs/", "lists its known bugs"),
@@ -16,7 +16,6 @@ const ADAPTERS: &[(&str, &str)] = &[
     ("src/server/node/core_choice.rs", "chooses the core"),
     ("src/server/node/core_choice/raft_liar.rs", "alters its messages"),
     ("src/lab/sim/core_choice.rs", "chooses the core"),
-    ("src/cluster/supervisor/core_choice.rs", "chooses the core"),
     ("src/server/etcd-member/status.rs", "reads the state of etcd's Raft"),
 ];
 
@@ -46,7 +45,7 @@ fn only_adapters_name_raft() {
         let lines = lines_naming_raft(&name, &text);
         places.extend(lines.into_iter().map(|line| format!("{name}:{line}")));
     }
-    places.retain(|place| !place.starts_with("src/consensus/"));
+    places.retain(|place| !place.starts_with("src/consensus/raft/"));
     for (adapter, reason) in ADAPTERS {
         let before = places.len();
         places.retain(|place| !place.starts_with(adapter));

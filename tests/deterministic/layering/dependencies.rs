@@ -6,6 +6,9 @@ use std::fs;
 use super::scan::references;
 use super::{module_of, sources};
 
+/// Number of crates whose table still fits on a screen.
+const MAX_CRATES: usize = 30;
+
 /// Returns the name and the directory of each crate, in the order of the docs.
 fn documented_crates() -> Vec<(String, String)> {
     let docs = fs::read_to_string("docs/architecture.md").unwrap();
@@ -22,19 +25,23 @@ fn a_crate_depends_only_on_those_that_the_docs_list_after_it() {
     for (package, entry) in workspace["workspace"]["dependencies"].as_table().unwrap() {
         let Some(name) = package.strip_prefix("kvraft-") else { continue };
         let directory = entry["path"].as_str().unwrap();
+        if directory.starts_with("tests/") {
+            continue;
+        }
         assert_eq!(crates[row(name)].1, directory);
-        let manifest = fs::read_to_string(format!("{directory}/Cargo.toml")).unwrap();
-        for line in manifest.lines().filter_map(|line| line.strip_prefix("kvraft-")) {
-            assert!(row(name) < row(line.split(['.', ' ']).next().unwrap()), "{name}: {line}");
+        for needed in needed_by(name, &crates) {
+            assert!(row(name) < row(&needed), "{name} depends on {needed}");
         }
     }
+    assert!(crates.len() <= MAX_CRATES, "add a part to a crate instead of another crate");
 }
 
-/// Returns the crates that `name` needs directly.
+/// Returns the crates that `name` needs directly, except for its tests.
 fn needed_by(name: &str, crates: &[(String, String)]) -> BTreeSet<String> {
     let (_, directory) = crates.iter().find(|(listed, _)| listed == name).expect(name);
     let manifest = fs::read_to_string(format!("{directory}/Cargo.toml")).unwrap();
-    let direct = manifest.lines().filter_map(|line| line.strip_prefix("kvraft-"));
+    let of_product = manifest.split("[dev-dependencies]").next().unwrap();
+    let direct = of_product.lines().filter_map(|line| line.strip_prefix("kvraft-"));
     direct.map(|line| line.split(['.', ' ']).next().unwrap().to_owned()).collect()
 }
 
@@ -43,6 +50,18 @@ fn only_the_programs_wait_for_the_node() {
     let crates = documented_crates();
     let users = crates.iter().filter(|(name, _)| needed_by(name, &crates).contains("node"));
     assert_eq!(Vec::from_iter(users.map(|(name, _)| name)), ["etcd-member"]);
+}
+
+#[test]
+fn an_edit_of_raft_rebuilds_only_the_crates_that_run_it() {
+    let crates = documented_crates();
+    let mut rebuilt = vec!["consensus"];
+    for (name, _) in crates.iter().rev() {
+        if needed_by(name, &crates).iter().any(|needed| rebuilt.contains(&needed.as_str())) {
+            rebuilt.push(name);
+        }
+    }
+    assert_eq!(rebuilt, ["consensus", "node", "etcd-member", "sim", "learn", "kvctl"]);
 }
 
 /// With the order of the crates, this means that no two groups depend on each other.
@@ -92,8 +111,8 @@ fn modules_on_cycles(files: &[(String, String)]) -> Vec<String> {
 }
 
 #[test]
-fn only_the_chapters_of_a_core_import_each_other() {
-    let exempt = ["src/consensus/raft/", "src/consensus/simplex/", "/tests", "/retries.rs"];
+fn only_the_chapters_of_simplex_import_each_other() {
+    let exempt = ["src/consensus/simplex/", "/tests", "/retries.rs"];
     let mut files = sources(&["src"]);
     files.retain(|(name, _)| !exempt.iter().any(|it| name.contains(it)));
     assert_eq!(modules_on_cycles(&files), [""; 0]);

@@ -1,30 +1,43 @@
-//! Commands cannot tell the engines apart, because `cli` does not depend on the crates that can.
-//! The compiler enforces that. This test keeps the dependencies out, and covers the two ways that
-//! are public in crates which `cli` needs for other reasons.
-
-use std::fs;
+//! Commands cannot tell the engines apart: they may ask only what an engine supports.
 
 use super::scan::references;
 use super::{module_of, sources};
 
-const HIDDEN_CRATES: &[&str] = &["kvraft-engine", "kvraft-store-client"];
+/// The items of `engine` that commands may name.
+const OPEN_ITEMS: &[&str] =
+    &["Engine", "EngineSettings", "Feature", "Unsupported", "of", "of_status"];
 
-/// The files of a cluster of etcd, and the probe of an endpoint.
-const HIDDEN_PATHS: &[[&str; 2]] = &[["kvraft_config", "etcd"], ["kvraft_etcd_client", "is_etcd"]];
+/// The client of either engine, the files of a cluster of etcd, and the probe of an endpoint.
+const HIDDEN_PATHS: &[[&str; 2]] = &[
+    ["kvraft_supervisor", "store_client"],
+    ["kvraft_config", "etcd"],
+    ["kvraft_etcd_client", "is_etcd"],
+];
+
+/// Returns the lines of a command's file that name something hidden.
+fn lines_that_ask(name: &str, text: &str) -> Vec<usize> {
+    let is_hidden = |path: &[String]| {
+        let mut inside = path.iter().skip_while(|segment| *segment == "kvraft_supervisor");
+        let is_in_engine = inside.next().is_some_and(|module| module == "engine");
+        is_in_engine && inside.next().is_some_and(|item| !OPEN_ITEMS.contains(&item.as_str()))
+            || HIDDEN_PATHS.iter().any(|hidden| path.iter().take(2).eq(hidden))
+    };
+    let references = references(&module_of(name)[1..], text).into_iter();
+    references.filter(|found| is_hidden(&found.path)).map(|found| found.line).collect()
+}
 
 #[test]
 fn commands_cannot_ask_for_the_engine() {
-    for directory in ["src/commands/cli", "src/commands/kvctl"] {
-        let manifest = fs::read_to_string(format!("{directory}/Cargo.toml")).unwrap();
-        for name in HIDDEN_CRATES {
-            assert!(!manifest.contains(name), "{directory} depends on {name}");
-        }
+    for (name, text) in sources(&["src/commands"]) {
+        assert_eq!(lines_that_ask(&name, &text), [0; 0], "{name}: ask the handle instead");
     }
-    for (name, text) in sources(&["src/commands/cli", "src/commands/kvctl"]) {
-        for reference in references(&module_of(&name)[1..], &text) {
-            let is_hidden = |path: &[&str; 2]| reference.path.iter().take(2).eq(path);
-            let line = reference.line;
-            assert!(!HIDDEN_PATHS.iter().any(is_hidden), "{name}:{line}: ask the handle instead");
-        }
-    }
+}
+
+#[test]
+fn a_question_for_the_engine_is_found() {
+    let asks = |text| !lines_that_ask("src/commands/cli/bench.rs", text).is_empty();
+    assert!(asks("use kvraft_supervisor::engine::{Feature, Driver};"));
+    assert!(asks("let driver = engine::driver_of(path);"));
+    assert!(asks("use kvraft_supervisor::store_client::StoreClient;"));
+    assert!(!asks("use kvraft_supervisor::engine::{self, Feature};"));
 }

@@ -1,8 +1,9 @@
 //! Rules for the source that the compiler does not check.
 //!
-//! - Crates depend on each other in the documented order, and modules form no cycles.
+//! - Crates depend on each other in the documented order, and so do the parts of a crate.
+//! - Modules form no cycles, and few crates depend on Raft.
 //! - Deterministic code uses no clock, thread, socket, file, global randomness or hash order.
-//! - Outside `consensus`, only a few adapter files name Raft.
+//! - Outside its crate, only a few adapter files name Raft.
 //! - Commands do not get the means to tell the engines apart.
 //! - Only the simulator, scripts, and nodes built with the feature `museum`, enable a known bug.
 //! - Lines have at most 100 columns. A file of more than 500 lines gives its reason in the first
@@ -13,52 +14,43 @@
 mod cores;
 mod dependencies;
 mod engines;
+mod parts;
 mod scan;
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
+
+use regex::Regex;
 
 use scan::{Reference, references};
 
 /// Directories of `src` that contain several crates.
-const GROUPS: &[&str] = &["api", "base", "cluster", "lab", "learn", "server", "store"];
+const GROUPS: &[&str] =
+    &["api", "base", "cluster", "commands", "consensus", "lab", "server", "store"];
 
 /// Code in which the same input always gives the same output.
 const DETERMINISTIC: &[&str] = &[
-    "src/base/types/known_bugs/",
-    "src/base/types/",
-    "src/lab/checker/",
-    "src/consensus/",
     "src/api/chaos/",
     "src/api/health/",
-    "src/store/storage/codec/",
+    "src/base/text/units",
+    "src/base/types/",
+    "src/consensus/",
+    "src/lab/checker/",
+    "src/lab/requests/",
+    "src/lab/sim/",
+    "src/learn/",
     "src/store/config/disk_fault",
     "src/store/config/user_name",
-    "src/store/replica/hosts/",
     "src/store/kv/",
-    "src/base/types/limits/",
-    "src/store/kv/protocol/",
-    "src/store/replica/record/",
     "src/store/replica/",
     "src/store/storage/",
-    "src/consensus/core-api/printer/",
-    "src/lab/requests/",
-    "src/api/chaos/scenario/",
-    "src/lab/sim/",
-    "src/consensus/simplex/",
-    "src/learn/course/",
-    "src/learn/stepper/",
-    "src/base/text/units",
 ];
 
-/// Exceptions to [`DETERMINISTIC`].
+/// Exceptions to [`DETERMINISTIC`], besides build scripts.
 const USES_THE_SYSTEM: &[&str] = &[
     "src/store/storage/file_disk",
-    "src/base/types/build.rs",
-    "src/consensus/core-api/build.rs",
-    "src/learn/course/build.rs",
     "src/learn/stepper/tests/replay.rs",
-    "src/consensus/simplex/build.rs",
     "src/consensus/simplex/tests/",
 ];
 
@@ -140,7 +132,6 @@ const HONOUR_BUGS: &[&str] = &[
     "src/store/storage/",
     "src/store/replica/",
     "src/store/kv/",
-    "src/consensus/simplex/",
 ];
 
 #[test]
@@ -170,14 +161,16 @@ fn bugs(name: &str, text: &str) -> Vec<String> {
         return Vec::new();
     }
     let honours = HONOUR_BUGS.iter().any(|module| name.starts_with(module));
-    let question = regex::Regex::new(r"(?-u)\b(is|has_bug)\(\w*Bug::").unwrap();
+    static QUESTION: LazyLock<Regex> =
+        LazyLock::new(|| Regex::new(r"(?-u)\b(is|has_bug)\(\w*Bug::").unwrap());
     let is_wrong = |line: &&str| {
         let code = line.split("//").next().unwrap_or_default();
-        let asked = if honours { question.find_iter(code).count() } else { 0 };
+        let asked = if honours { QUESTION.find_iter(code).count() } else { 0 };
         let named = code.matches("Bug::").count() - code.matches("EnabledBug::").count();
         code.contains("EnabledBug::with") || named > asked
     };
-    let lines = text.lines().enumerate().filter(|(_, line)| is_wrong(line));
+    let lines =
+        text.lines().enumerate().filter(|(_, line)| line.contains("Bug::") && is_wrong(line));
     lines.map(|(at, line)| format!("{name}:{}: {}", at + 1, line.trim())).collect()
 }
 
@@ -214,7 +207,9 @@ fn sources(roots: &[&str]) -> Vec<(String, String)> {
 fn module_of(name: &str) -> Vec<String> {
     let inside = name.strip_prefix("src/").unwrap_or(name).trim_end_matches(".rs");
     let parts = inside.trim_end_matches("/mod").trim_end_matches("/lib").split('/');
-    let parts = parts.enumerate().filter(|(at, part)| *at > 0 || !GROUPS.contains(part));
+    // Raft's directory is both the crate `consensus` and its module `raft`.
+    let is_group = |part: &str| GROUPS.contains(&part) && !inside.starts_with("consensus/raft");
+    let parts = parts.enumerate().filter(|(at, part)| *at > 0 || !is_group(part));
     parts.map(|(_, part)| part.to_owned()).collect()
 }
 
@@ -222,7 +217,7 @@ fn module_of(name: &str) -> Vec<String> {
 fn violations(name: &str, text: &str) -> Vec<String> {
     let mut found = Vec::new();
     let is_in = |prefixes: &[&str]| prefixes.iter().any(|prefix| name.starts_with(prefix));
-    if is_in(DETERMINISTIC) && !is_in(USES_THE_SYSTEM) {
+    if is_in(DETERMINISTIC) && !is_in(USES_THE_SYSTEM) && !name.ends_with("/build.rs") {
         let references = references(&module_of(name)[1..], text);
         found.extend(references.iter().filter_map(|Reference { line, path }| {
             let (directory, parts) = POLLS_FUTURES;
@@ -310,7 +305,8 @@ mod the_test_itself {
             "use std::os::unix::net::UnixStream;",
             "use std::io; fn f() { io::stdout().flush() }",
         ] {
-            for module in ["consensus", "checker", "lab/sim", "store/kv", "store/storage"] {
+            for module in ["consensus/raft", "lab/checker", "lab/sim", "store/kv", "store/storage"]
+            {
                 assert!(is_refused(&format!("src/{module}/mod.rs"), text), "{module}: {text}");
             }
             assert!(!is_refused("src/server/node/lib.rs", text), "the shell may: {text}");

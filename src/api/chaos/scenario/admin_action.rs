@@ -5,7 +5,8 @@ use std::time::Duration;
 use kvraft_config::Region;
 use kvraft_types::NodeId;
 
-/// The variants that an [`AdminStep`](crate::scenario::action::AdminStep) also has are described there.
+/// The variants that an [`AdminStep`](crate::scenario::action::AdminStep) also has are described
+/// there.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AdminAction {
     Kill(Vec<NodeId>),

@@ -8,7 +8,7 @@
 //!
 //! # The rule
 //! A scenario is a file. It contains faults in the syntax of `kvctl chaos`, operators' requests in
-//! that of `kvctl`, and expectations in phrases. This crate has no side effects: [`read`]
+//! that of `kvctl`, and expectations in phrases. This module has no side effects: [`read`]
 //! parses the file, the [`Interpreter`] determines which step is due and what it means, and
 //! [`evaluate`](evaluate::evaluate) evaluates the expectations. A back end (the simulator or a live
 //! cluster) reports its observations to the interpreter, and carries out its commands. The

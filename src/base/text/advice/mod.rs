@@ -12,10 +12,10 @@
 //!
 //! Code that does not know the user's call, such as a supervisor, names only a subcommand.
 
-mod advice;
 mod command;
 mod kvctl;
+mod next_step;
 
-pub use advice::Advice;
 pub use command::{Command, quote};
 pub use kvctl::Kvctl;
+pub use next_step::Advice;

@@ -1,4 +1,4 @@
-//! Exit codes and advice for the errors of the crates below this one.
+//! Exit codes and advice for the errors of the layers below.
 
 use super::{Cause, Exit, Failure, see_real_etcd};
 use crate::engine::Unsupported;

@@ -1,8 +1,8 @@
 //! The analysis of nodes' recordings: `kvctl replay`.
 //!
-//! [`kvraft_replica::record`] defines one file of a recording, and its replay. This crate finds and reads
-//! the files of a node, replays them with the core that has recorded them, and combines their
-//! results. It also describes the steps around the times that the user names.
+//! [`kvraft_replica::record`] defines one file of a recording, and its replay. This module finds
+//! and reads the files of a node, replays them with the core that has recorded them, and combines
+//! their results. It also describes the steps around the times that the user names.
 
 mod core_choice;
 mod error;

@@ -18,9 +18,7 @@ use crate::coverage::CoverageEvent;
 use crate::format::PRINTER;
 use crate::properties::{Properties, PropertyResult};
 use crate::{Bias, Rule, Schedule, SimulatedCore, SimulationOptions};
-use kvraft_core_api::{
-    Config, CoreMessage, Entry, Lie, Payload, Persist, SignedCommand, Signer,
-};
+use kvraft_core_api::{Config, CoreMessage, Entry, Lie, Payload, Persist, SignedCommand, Signer};
 use kvraft_kv::Command;
 use kvraft_simplex::keys::{Keyring, Scheme};
 use kvraft_simplex::liar::Liar;

@@ -6,7 +6,7 @@ use super::*;
 use crate::node::Node;
 use crate::schedule::CrashLoss;
 use crate::{Algorithm, Simulate, SimulationOptions};
-use kvraft_core_api::{Consensus, Configuration};
+use kvraft_core_api::{Configuration, Consensus};
 use kvraft_kv::protocol::{AdminRequest, AdminResult, LeaseRequest, Request, Response};
 use kvraft_kv::version::LATEST_VERSION;
 use kvraft_kv::{Operation, SessionId, SessionStamp};

@@ -1,10 +1,11 @@
 //! Three questions about a test that has failed under faults.
 //!
-//! 1. [Did the injected error reach the test?](crate::search::giving_up) Then it has given up, and has
-//!    computed nothing wrong.
-//! 2. If not, does the program [redo](crate::search::recovery) what the fault has broken, once it has more
-//!    time? Then it is only slower than the test. kvctl sees that while a hook holds the test
-//!    before its clean-up, or while it [waits](crate::search::kubernetes::silence) for a silent service.
+//! 1. [Did the injected error reach the test?](crate::search::giving_up) Then it has given up, and
+//!    has computed nothing wrong.
+//! 2. If not, does the program [redo](crate::search::recovery) what the fault has broken, once it
+//!    has more time? Then it is only slower than the test. kvctl sees that while a hook holds the
+//!    test before its clean-up, or while it [waits](crate::search::kubernetes::silence) for a
+//!    silent service.
 //! 3. Otherwise, the failure is a bug. So is a crash, and a finding before the failure.
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
-//! The live back end of the [interpreter](kvraft_chaos::scenario::interpreter): runs steps on a real
-//! cluster, and records what happens meanwhile.
+//! The live back end of the [interpreter](kvraft_chaos::scenario::interpreter): runs steps on a
+//! real cluster, and records what happens meanwhile.
 //!
 //! # What can go wrong
 //! - *This process is killed.* Each fault is injected with its own end, so it ends all the same.

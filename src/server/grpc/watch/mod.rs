@@ -42,8 +42,9 @@
 //! [budget](kvraft_net::memory_budget). If it has no room for a revision, the watches that it
 //! concerns fall behind, and wait for room one by one.
 //!
-//! - The node's [limits](kvraft_types::limits::Limits) bound its watches, and the queue of each stream. A
-//!   batch in that queue is a handle of some tens of bytes, for one watch and one revision.
+//! - The node's [limits](kvraft_types::limits::Limits) bound its watches, and the queue of each
+//!   stream. A batch in that queue is a handle of some tens of bytes, for one watch and one
+//!   revision.
 //! - A watch beyond the limits ends its stream with UNAVAILABLE. It is refused for good only if
 //!   that stream alone has all watches that the node allows.
 //! - In addition, a stream holds three messages, 160 KiB of smaller ones, and the answers to 16

@@ -51,7 +51,8 @@ const TEXT: &str = "text/plain; charset=utf-8";
 /// Interface to the program that is being monitored. The server calls it on its own thread, so the
 /// methods must not block.
 pub trait ProbeSource {
-    /// [Reports](crate::observe::report) the values that are kept elsewhere. Called before each scrape.
+    /// [Reports](crate::observe::report) the values that are kept elsewhere. Called before each
+    /// scrape.
     fn refresh(&self);
 
     /// Returns `Ok` if the program can do its work, otherwise a readable reason.

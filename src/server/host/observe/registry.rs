@@ -2,8 +2,8 @@
 //!
 //! There are two kinds. Durations and events are *recorded* as they happen, in a metric of the
 //! `prometheus` crate. Most values are kept elsewhere anyway, such as in a replica's status. They
-//! are [reported](crate::observe::report) before each scrape, and stay only until its end. So they need no
-//! copy, and the series of a removed member or a healed fault disappear by themselves.
+//! are [reported](crate::observe::report) before each scrape, and stay only until its end. So they
+//! need no copy, and the series of a removed member or a healed fault disappear by themselves.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -48,7 +48,8 @@ macro_rules! report {
         $kind:ident $name:literal $({$($label:ident: $text:expr),*})? = $value:expr, $help:expr;
     )*) => {$(
         let labels = [$($((stringify!($label), &$text as &dyn std::fmt::Display)),*)?];
-        $registry.report($crate::observe::MetricKind::$kind, $name, $help, &$crate::observe::Labels(&labels), $value);
+        let labels = $crate::observe::Labels(&labels);
+        $registry.report($crate::observe::MetricKind::$kind, $name, $help, &labels, $value);
     )*};
 }
 

@@ -3,7 +3,7 @@
 //! They keep the core's own encoding, because the log stores blocks and certificates in it too.
 
 use crate::peer::WireFormat;
-use kvraft_core_api::{CoreMessage};
+use kvraft_core_api::CoreMessage;
 use kvraft_schema::CodecError;
 use kvraft_schema::peer_capnp::message;
 use kvraft_simplex::{Message, Simplex};

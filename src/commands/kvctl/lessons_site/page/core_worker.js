@@ -1,5 +1,5 @@
 // @ts-check
-// The worker that hosts the WebAssembly core (src/learn/wasm), so that no script blocks the page.
+// The worker that hosts the WebAssembly core (src/learn), so that no script blocks the page.
 // Its first message is the module's code. It answers each later one, in order.
 
 /**

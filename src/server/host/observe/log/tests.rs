@@ -42,7 +42,7 @@ fn written(format: LogFormat, context: LogContext, log: impl FnOnce()) -> Vec<St
 #[test]
 fn a_filter_names_a_crate_as_a_module_of_kvraft() {
     let buffer = SharedBuffer::default();
-    let filter = filter("warn,kvraft::observe::log=debug").unwrap();
+    let filter = filter("warn,kvraft::host::observe::log=debug").unwrap();
     let subscriber =
         subscriber(LogFormat::Text, filter, LogContext::nowhere(), buffer.clone(), false);
     tracing::subscriber::with_default(subscriber, || {

@@ -1,8 +1,8 @@
 //! The search: its cases, and the share of the time that each of them gets.
 //!
 //! A suite may have more tests than there is time for. So its tests take turns, in an order that
-//! the seed decides, and go through the [rounds](crate::search::order) together. With `--keep-going`, a
-//! test retires at its first bug.
+//! the seed decides, and go through the [rounds](crate::search::order) together. With
+//! `--keep-going`, a test retires at its first bug.
 
 mod examination;
 mod jobs;
