@@ -1,4 +1,4 @@
-//! What the layers that carry a core's messages need to know about them.
+//! Properties of a core's messages, for the layers that carry them.
 
 use std::ops::Range;
 

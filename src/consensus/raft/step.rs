@@ -117,7 +117,8 @@ impl Consensus for Raft {
 
     fn next_deadline(&self) -> Option<Instant> {
         let role = match &self.role {
-            RoleState::Follower { .. } => self.election_due().filter(|_| self.may_campaign()),
+            RoleState::Follower { .. } if self.may_campaign() => self.election_due(),
+            RoleState::Follower { .. } => None,
             RoleState::PreCandidate { retry, .. } | RoleState::Candidate { retry, .. } => {
                 self.election_due().min(Some(*retry))
             }

@@ -1,4 +1,4 @@
-//! What a program needs of the machine on which it runs. Nodes, the supervisor and kvctl share it.
+//! A program's files, child processes, certificates and telemetry, for all three programs.
 
 pub mod ca;
 pub mod discovery;

@@ -16,7 +16,8 @@ pub struct BootstrapObjects(Vec<pb::RequestOp>);
 
 impl BootstrapObjects {
     pub async fn read(store: &Client) -> Result<BootstrapObjects, Error> {
-        let (key, range_end) = (crate::kube_apiserver::REGISTRY.into(), REGISTRY_END.into());
+        let key = crate::kube_apiserver::REGISTRY.into();
+        let range_end = REGISTRY_END.into();
         let items = store.range(pb::RangeRequest { key, range_end, ..Default::default() }).await?;
         let mut puts = Vec::new();
         // A lease belongs to its cluster.

@@ -137,8 +137,9 @@ impl Running {
         if target.is_some_and(|target| state.status.machine_applied < target) {
             return Err("this node is catching up".to_owned());
         }
-        let votes =
-            |it: &kvraft_core_api::Configuration| it.voters.contains(&member.membership.node);
+        let votes = |members: &kvraft_core_api::Configuration| {
+            members.voters.contains(&member.membership.node)
+        };
         if !votes(&state.applied) || !votes(&state.status.consensus.configuration) {
             let diagnosis = member.diagnosis.borrow().as_ref().map(|it| format!("; {it}"));
             return Err(format!("this node has no vote{}", diagnosis.unwrap_or_default()));

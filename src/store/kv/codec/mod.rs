@@ -357,7 +357,7 @@ fn encode(bytes: usize, build: impl FnOnce(&mut Builder<HeapAllocator>)) -> Byte
     let mut message = Builder::new(HeapAllocator::new().first_segment_words(segment_words));
     build(&mut message);
     let encoded = serialize::write_message_to_words(&message);
-    assert_eq!(encoded.len(), bytes, "the computed size is wrong");
+    debug_assert_eq!(encoded.len(), bytes, "the computed size is wrong");
     encoded.into()
 }
 

@@ -384,9 +384,7 @@ impl MachineSnapshot {
             }
             // Only a later change of the same revision can undo a put, so most need no search.
             let ends_revision = changes.peek().is_none_or(|next| next.at.0 > at.0);
-            if cfg!(test) {
-                assert!(!ends_revision || item.is_tombstone() || store.is_known(item));
-            }
+            debug_assert!(!ends_revision || item.is_tombstone() || store.is_known(item));
             put_change(&mut body, *at, item, ends_revision || store.is_known(item));
             last = Some(*at);
         }

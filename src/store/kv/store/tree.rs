@@ -188,9 +188,10 @@ impl<V: Keyed + Clone> Tree<V> {
 
     /// Adds a key that is greater than all others, without a search.
     pub fn push(&mut self, entry: V) {
-        if cfg!(test) {
-            assert!(self.last().is_none_or(|last| last.key() < entry.key()), "keys are in order");
-        }
+        debug_assert!(
+            self.last().is_none_or(|last| last.key() < entry.key()),
+            "the keys are in order"
+        );
         self.insert_at(Place::End, entry);
     }
 
@@ -250,7 +251,7 @@ impl<V: Keyed + Clone> Tree<V> {
     /// Appends all entries of `right`, whose keys must be greater than all existing ones.
     pub fn append(&mut self, right: Tree<V>) {
         let Some(first) = right.first().map(V::key) else { return };
-        assert!(self.last().is_none_or(|last| last.key() < first), "the keys are in order");
+        debug_assert!(self.last().is_none_or(|last| last.key() < first), "the keys are in order");
         let from = InlineKey::from(first);
         let (len, taller) = (self.len + right.len, self.height.cmp(&right.height));
         if self.is_empty() {
