@@ -13,7 +13,6 @@ fn main() -> ExitCode {
     kvraft_host::process::inherited::take_over_signals();
     let commit = option_env!("KVRAFT_PROGRAM_COMMIT").or(option_env!("KVRAFT_COMMIT"));
     build_info::init(env!("KVRAFT_PROFILE"), commit.unwrap_or("unknown"));
-    kvraft_supervisor::console::chapter::init(kvraft_learn::CHAPTERS);
     if cfg!(target_feature = "crt-static") {
         kvraft_net::resolver::avoid_nss_modules();
     }

@@ -6,15 +6,19 @@ use pulldown_cmark::{BrokenLink, CodeBlockKind, Event, Options, Parser, Tag, Tag
 
 static CHAPTERS: OnceLock<&[(&str, &str)]> = OnceLock::new();
 
-/// Sets the name and the source of each chapter. A program does this at its start, so that an edit
-/// of a core does not rebuild this crate and all that depend on it.
+/// Sets the name and the source of each chapter of the console. `kvsupd` does this at its start, so
+/// that an edit of a core does not rebuild this crate and all that depend on it.
 pub fn init(chapters: &'static [(&'static str, &'static str)]) {
     CHAPTERS.get_or_init(|| chapters);
 }
 
-/// Returns the page of a chapter.
-pub fn page(name: &str) -> Option<String> {
-    let (_, source) = CHAPTERS.get()?.iter().find(|(known, _)| *known == name)?;
+pub(super) fn page_of_console(name: &str) -> Option<String> {
+    page(CHAPTERS.get()?, name)
+}
+
+/// Returns the page of one of the `chapters`, which are names and sources.
+pub fn page(chapters: &[(&str, &str)], name: &str) -> Option<String> {
+    let (_, source) = chapters.iter().find(|(known, _)| *known == name)?;
     // A note for maintainers may precede the prose.
     let (comment, code) = source[source.find("//! ")?..].split_once("\n\n")?;
     let lines: Vec<_> =

@@ -17,7 +17,7 @@ pub type File = (&'static str, Cow<'static, str>);
 /// Returns a file of the console's page, or a chapter.
 pub fn file(path: &str) -> Option<File> {
     match path.strip_prefix("/chapters/") {
-        Some(name) => Some((HTML, chapter::page(name)?.into())),
+        Some(name) => Some((HTML, chapter::page_of_console(name)?.into())),
         None => page::file(path).map(|(kind, text)| (kind, text.into())),
     }
 }

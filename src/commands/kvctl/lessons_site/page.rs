@@ -1,5 +1,7 @@
 //! Static files of the page, embedded in this program.
 
+use kvraft_learn::CHAPTERS;
+use kvraft_supervisor::console::chapter;
 use kvraft_supervisor::console::site::{self, File, HTML, SCRIPT, STYLE};
 
 pub const INDEX: &str = include_str!("page/index.html");
@@ -15,6 +17,9 @@ pub fn modules() -> impl Iterator<Item = &'static str> {
 
 /// Returns the file of this name. The console's files are in the same directory.
 pub fn file(name: &str) -> Option<File> {
+    if let Some(name) = name.strip_prefix("chapters/") {
+        return Some((HTML, chapter::page(CHAPTERS, name)?.into()));
+    }
     match (name, MODULES.iter().find(|(known, _)| *known == name)) {
         ("", _) => Some((HTML, INDEX.into())),
         ("learn.css", _) => Some((STYLE, include_str!("page/learn.css").into())),

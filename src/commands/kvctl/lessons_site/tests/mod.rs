@@ -176,12 +176,11 @@ fn a_long_run_can_be_exported() {
 
 #[test]
 fn a_chapter_has_its_prose_and_its_code() {
-    chapter::init(CHAPTERS);
     for (name, _) in CHAPTERS {
-        let page = chapter::page(name).unwrap();
+        let page = chapter::page(CHAPTERS, name).unwrap();
         assert!(!page.contains("//!"), "the prose of {name} is shown as code");
     }
-    let page = chapter::page("state").unwrap();
+    let page = chapter::page(CHAPTERS, "state").unwrap();
     for part in ["<h1>Raft basics", "<h2>Rule</h2>", "<table>", "Option&lt;NodeId&gt;"] {
         assert!(page.contains(part), "{part}");
     }
