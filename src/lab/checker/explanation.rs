@@ -19,6 +19,26 @@ pub struct Explanation {
     pub lines: Vec<String>,
     /// Reason why no store could have answered them like this.
     pub why: String,
+    /// Time and client of each line that describes a request, for a timeline.
+    #[doc(hidden)]
+    pub cited: Vec<CitedStep>,
+}
+
+/// Request that a numbered line of an explanation describes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CitedStep {
+    pub number: usize,
+    /// `None` for a whole message, which names no process.
+    pub process: Option<u64>,
+    pub called: HistoryPosition,
+    pub ended: Option<HistoryPosition>,
+}
+
+impl CitedStep {
+    pub(crate) fn of(number: usize, operation: &Operation) -> CitedStep {
+        let Operation { process, called, ended, .. } = *operation;
+        CitedStep { number, process: Some(process), called, ended }
+    }
 }
 
 /// Maximum number of operations shown. Only the last ones are shown if a contradiction could not be
@@ -64,10 +84,13 @@ pub fn explain(
         lines.push(format!("({skipped} operations before these are not shown)"));
     }
     let described = &part[skipped..];
+    let mut cited = Vec::new();
     for (at, one) in described.iter().enumerate() {
         let number = skipped + at + 1;
         let when = relation(skipped, &described[..at], one);
-        let what = match history.operations.get(one.place) {
+        let operation = history.operations.get(one.place);
+        cited.extend(operation.map(|operation| CitedStep::of(number, operation)));
+        let what = match operation {
             Some(operation) => describe_operation(history, operation, one.ended.is_some(), names),
             None => expiries
                 .get(one.place - history.operations.len())
@@ -75,7 +98,7 @@ pub fn explain(
         };
         lines.push(format!("{number}. {when}{what}"));
     }
-    Explanation { lines, why }
+    Explanation { lines, why, cited }
 }
 
 /// Describes the time of a call relative to the operations shown before it.

@@ -158,7 +158,7 @@ mod tests {
             (Property::Locks, 90, "Not shrunk."),
         ];
         let subjects = subjects.map(|(property, length, why)| {
-            let story = Explanation { lines: Vec::new(), why: why.to_owned() };
+            let story = Explanation { lines: Vec::new(), why: why.to_owned(), cited: Vec::new() };
             let violation = Box::new(Violation::new(property, vec![0; length], story));
             Subject { keys: vec![0], verdict: SubjectVerdict::Violated(violation) }
         });

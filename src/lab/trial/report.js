@@ -48,23 +48,56 @@ const sentence = asSentence(summary.reason ?? (data.known_bugs.length > 0
   ? "every violation matches a known bug that was accepted"
   : "every guarantee that the run tested has held"));
 
+// The checker's sentences have keys and values between backticks.
+const withCode = (text) => text.split("`")
+  .map((part, index) => (index % 2 === 1 ? element("code", null, part) : part));
+
+const faults = data.injuries.filter((it) => !it.refused).sort((a, b) => a.begun - b.begun);
+const spanOf = ({ marks }) => [Math.min(...marks.map(({ begun }) => begun)),
+  Math.max(...marks.map(({ ended }) => ended))];
+// A node needs about this many seconds to catch up after a fault.
+const AFTERMATH = 2;
+
+/** Returns the choices and the faults of the run that may explain a violation. */
+function circumstances(violation) {
+  const sentences = [];
+  if (data.workload.reads === "stale") {
+    sentences.push("This run asked for stale reads (`--reads stale`). They need no quorum and " +
+      "may be old, so a stale read is no bug of the store.");
+  }
+  if (data.cluster.durability === "none") {
+    sentences.push("The cluster never syncs (`--durability none`), so a power cut loses " +
+      "acknowledged writes.");
+  }
+  if (violation.marks.length === 0) return sentences;
+  const [from, to] = spanOf(violation);
+  const last = violation.marks.at(-1);
+  const near = faults.filter(({ begun, ended }) => begun <= to && ended >= from - AFTERMATH);
+  const describe = ({ what, begun, ended }) => (ended < last.begun
+    ? `The fault \`${what}\` ended ${time(last.begun - ended)} before step ${last.number}.`
+    : `The fault \`${what}\` began at ${at(begun)}, and was active at step ${last.number}.`);
+  return [...sentences, ...near.slice(-3).map(describe)];
+}
+
 function story(it) {
   return element("div", { class: "story" },
     element("h3", null, capitalized(`${it.common_name ? `${it.common_name}: ` : ""}${it.property}`),
       " of ", element("code", null, it.key), " is violated"),
-    element("ol", null, ...it.story.map((line) => element("li", null, line))),
-    element("p", { class: "why" }, it.why),
-    it.lanes.length > 0
-      ? element("p", { class: "note" }, `In the timeline, ${it.lanes.join("; ")}.`) : null,
+    element("ol", null, ...it.story.map((line) => element("li", null, ...withCode(line)))),
+    element("p", { class: "why" }, ...withCode(it.why)),
+    ...circumstances(it).map((text) => element("p", { class: "cause" }, ...withCode(text))),
     it.known_bug ? element("p", { class: "note" }, `This matches the ${it.known_bug.note}.`) : null,
-    it.span
-      ? element("button", { onclick: () => show(it.span) }, "show it in the timeline")
+    element("p", { class: "note" }, "The lines are those of ",
+      element("code", null, data.history.path), "."),
+    it.marks.length > 0
+      ? element("button", { onclick: () => show(it) }, "show it in the timeline")
       : null);
 }
 
 function head() {
   const when = new Date(data.began_unix_millis).toISOString().replace("T", " ").slice(0, 19);
-  const about = `${many(data.calls, "operation")} on ` +
+  const count = data.violation_count > 0 ? `${many(data.violation_count, "violation")} in ` : "";
+  const about = `${count}${many(data.calls, "operation")} on ` +
     `${many(data.operations.keys.length, "key")}, ` +
     `${many(injected, "fault")} in ${time(statistics.seconds)}.`;
   return [
@@ -72,7 +105,7 @@ function head() {
       element("span", null, `cluster ${data.cluster.name} · seed ${data.seed} · ${when} UTC`)),
     element("section", { class: `card ${data.verdict}` },
       element("div", { class: "verdict" }, element("span", { class: "badge" }, data.verdict),
-        element("p", null, element("b", null, sentence), element("br"), about)),
+        element("p", null, element("b", null, ...withCode(sentence)), element("br"), about)),
       scenario ? element("p", { class: "teaches" }, scenario.teaches) : null,
       data.explains_first ? story(data.violations[0]) : null),
   ];
@@ -115,10 +148,11 @@ function steps() {
 
 function guarantees() {
   const looks = { held: {}, violated: { class: "broken" }, unknown: { class: "unseen" } };
-  const item = (look, name, text) => element("li", look, element("b", null, name), `: ${text}`);
-  const missed = (label, parts) => (parts.length === 0 ? [] : [element("li",
-    { class: "untested", title: parts.map(({ name, why }) => `${name}: ${why}`).join("\n") },
-    element("b", null, label), `: ${parts.map(({ name }) => name).join(", ")}`)]);
+  const item = (look, name, text) => element("li", look, element("b", null, name), ": ",
+    ...withCode(text));
+  const missed = (label, parts) => (parts.length === 0 ? [] : [element("li", { class: "untested" },
+    element("details", null, element("summary", null, `${parts.length} ${label}`),
+      ...parts.map(({ name, why }) => element("div", null, `${name}: ${why}`))))]);
   const skipped = (scenario?.skipped ?? []).map(({ text, why }) => ({ name: text, why }));
   const checks = [
     ...summary.guarantees.map((it) => item(looks[it.status], it.name, it.sentence)),
@@ -150,7 +184,9 @@ function tiles() {
 function violations() {
   const others = data.violations.slice(data.explains_first ? 1 : 0);
   if (others.length === 0) return null;
-  const title = element("summary", null, many(others.length, "other violation"));
+  const count = data.violation_count - (data.explains_first ? 1 : 0);
+  const sample = others.length < count ? `; ${others.length} shown, one of each kind` : "";
+  const title = element("summary", null, many(count, "other violation") + sample);
   return card(element("details", null, title, ...others.map(story)),
     element("p", { class: "note" }, "Check it again: ", element("code", null, data.check_again)));
 }
@@ -218,13 +254,14 @@ function figures() {
 const style = getComputedStyle(document.documentElement);
 const color = (name) => style.getPropertyValue(`--${name}`).trim();
 const [OK, FAIL, MISMATCH] = [0, 1, 2];
-const IN_VIOLATION = 10; // index of the flag in a row that marks part of a contradiction
 const LEFT = 124, RIGHT = 10, AXIS = 22, GAP = 18;
 const kinds = [...new Set(data.injuries.map((it) => it.kind))].sort();
-const faults = data.injuries.filter((it) => !it.refused).sort((a, b) => a.begun - b.begun);
-// The steps of a violation that are not operations of a client get the last lane.
-const REQUEST_LANE = data.requests.length > 0 ? data.lanes.push("others") - 1 : -1;
-const lanes = data.lanes.map(() => []);
+const marked = data.violations.filter(({ marks }) => marks.length > 0);
+let shown = marked[0]; // the violation whose steps have numbers in the timeline
+// The steps that name no process get a last lane.
+const hasRequestLane = marked.some(({ marks }) => marks.some(({ process }) => process === null));
+const laneOf = ({ process }) => (process === null ? data.lanes : process % data.lanes);
+const lanes = Array.from({ length: data.lanes + Number(hasRequestLane) }, () => []);
 for (const row of data.operations.rows) lanes[row[0]].push(row);
 const total = Math.max(data.end, 0.001);
 let view = [0, total];
@@ -232,8 +269,7 @@ let mark = null; // position of the mouse or of a selection, in seconds
 let drag = null;
 let chosen = -1; // index of the fault selected with the keyboard
 
-const LANE = data.lanes.length > 40 ? 7 : 12;
-const spans = data.violations.filter((it) => it.span);
+const LANE = lanes.length > 40 ? 7 : 12;
 const ROW = 13;
 
 /** Returns a section with one row for each lane of `bars`, or none without bars. */
@@ -289,7 +325,7 @@ const clientBars = Object.entries(scenario?.clients ?? {}).flatMap(([lane, bucke
         `${isCut ? "; a connection was cut" : ""}` }])));
 
 const sections = [
-  { name: "violations", height: spans.length > 0 ? 12 : 0, draw: drawViolations,
+  { name: "violations", height: marked.length > 0 ? 12 : 0, draw: drawViolations,
     tip: violationTip },
   barSection("steps", stepBars),
   { name: "leader", height: hasLeaders ? 20 : 0, draw: drawLeaders, tip: leaderTip },
@@ -300,7 +336,7 @@ const sections = [
   barSection("named clients", clientBars),
   { name: "operations/s", height: 96, draw: drawRates, tip: curvesTip },
   { name: "latency", height: 96, draw: drawLatency, tip: curvesTip },
-  { name: "clients", height: data.lanes.length * LANE, draw: drawLanes, tip: operationTip,
+  { name: "clients", height: lanes.length * LANE, draw: drawLanes, tip: operationTip,
     hasOwnLabels: true },
 ].filter((section) => section.height > 0);
 let height = AXIS;
@@ -403,12 +439,16 @@ function drawMark(begun, ended, y, tall) {
 }
 
 function drawViolations({ top, height: tall }) {
-  for (const { span } of spans) drawMark(...span, top, tall);
+  paint.globalAlpha = .35;
+  for (const violation of marked) drawMark(...spanOf(violation), top, tall);
+  paint.globalAlpha = 1;
+  drawMark(...spanOf(shown), top, tall);
 }
 
 function violationTip(seconds) {
   const near = (view[1] - view[0]) / 300;
-  const it = spans.find(({ span }) => span[0] - near <= seconds && seconds <= span[1] + near);
+  const isNear = ([from, to]) => from - near <= seconds && seconds <= to + near;
+  const it = marked.find((violation) => isNear(spanOf(violation)));
   return it ? [it.common_name ?? it.property, it.key, it.why] : null;
 }
 
@@ -542,21 +582,49 @@ function curvesTip(seconds) {
   `${of("failed")} failed and ${of("unknown")} unknown per second`];
 }
 
+/** Names a lane as the steps of a violation do. A client is a new process after each reconnection. */
+function laneName(lane, steps) {
+  if (lane === data.lanes) return "requests";
+  const first = lanes[lane].find(([, , , , , end]) => end / 1e6 >= view[0]) ?? lanes[lane].at(-1);
+  const processes = steps.length > 0 ? steps.map(({ process }) => process) : [first?.[1] ?? lane];
+  return `process ${[...new Set(processes)].join(", ")}`;
+}
+
+const marksIn = (lane) => (shown?.marks ?? []).filter((step) => laneOf(step) === lane);
+const describeMark = (step) => `step ${step.number}, ${laneName(laneOf(step), [step])}`;
+
 sections.find((it) => it.name === "clients").labels = function labels() {
   paint.textAlign = "left";
-  paint.fillStyle = color("soft");
-  data.lanes.forEach((lane, index) => {
-    if (LANE >= 10 || index % 5 === 0) {
-      paint.fillText(lane, 0, this.top + index * LANE + LANE / 2);
+  for (const lane of lanes.keys()) {
+    const steps = marksIn(lane);
+    paint.fillStyle = color(steps.length > 0 ? "bad" : "soft");
+    if (LANE >= 10 || lane % 5 === 0 || steps.length > 0) {
+      paint.fillText(laneName(lane, steps), 0, this.top + (lane + .5) * LANE, LEFT - 6);
     }
-  });
+  }
 };
+
+function drawSteps(lane, y) {
+  const steps = marksIn(lane).filter(({ begun, ended }) => ended >= view[0] && begun <= view[1]);
+  for (const { begun, ended } of steps) drawMark(begun, ended, y, LANE - 1);
+  // The numbers of steps that are close together follow each other.
+  let left = LEFT;
+  paint.textAlign = "left";
+  for (const { number: step, begun } of steps) {
+    const wide = paint.measureText(step).width + 8;
+    left = Math.max(left, Math.min(x(begun), width - RIGHT - wide * steps.length));
+    paint.fillStyle = color("bad");
+    paint.fillRect(left, y - 1, wide, ROW);
+    paint.fillStyle = color("card");
+    paint.fillText(step, left + 4, y + ROW / 2);
+    left += wide + 1;
+  }
+}
 
 function drawLanes({ top }) {
   const colors = { read: color("read"), write: color("write"), fail: color("fail"),
     mismatch: color("mismatch"), unknown: color("unknown") };
   const [from, to] = view;
-  const marks = [];
   lanes.forEach((rows, lane) => {
     const y = top + lane * LANE + 1;
     for (const row of rows) {
@@ -569,23 +637,18 @@ function drawLanes({ top }) {
         : outcome === FAIL ? "fail" : outcome === MISMATCH ? "mismatch" : "unknown";
       paint.fillStyle = colors[name];
       paint.fillRect(left, y, Math.max(x(ended) - left, .8), LANE - 3);
-      if (row[IN_VIOLATION]) marks.push({ begun, ended, lane });
     }
   });
-  for (const { begun, ended } of data.requests) marks.push({ begun, ended, lane: REQUEST_LANE });
   // Draw the marks last, so that nothing covers them.
-  for (const { begun, ended, lane } of marks) drawMark(begun, ended, top + lane * LANE, LANE - 1);
+  for (const lane of lanes.keys()) drawSteps(lane, top + lane * LANE);
 }
 
 function operationTip(seconds, y) {
   const lane = Math.floor(y / LANE);
   const near = (view[1] - view[0]) / (width || 1) * 4;
-  if (lane === REQUEST_LANE) {
-    const it = data.requests.find(({ begun, ended }) =>
-      begun - near <= seconds && seconds <= ended + near);
-    return it ? [`${it.text}, at node ${it.node ?? "?"}`,
-      `from ${at(it.begun)}; line ${it.line} of the history`, "part of the contradiction"] : null;
-  }
+  const step = marksIn(lane).find(({ begun, ended }) =>
+    begun - near <= seconds && seconds <= ended + near);
+  if (step) return [describeMark(step), `from ${at(step.begun)} to ${at(step.ended)}`];
   const distance = (row) => Math.max(row[4] / 1e6 - seconds,
     seconds - (row[5] < 0 ? total : row[5] / 1e6), 0);
   let best = null;
@@ -597,10 +660,9 @@ function operationTip(seconds, y) {
   const became = ["ok", "failed, certainly without effect", "found another value (mismatch)",
     "unknown: it may have taken effect, or may do so later"][outcome];
   const took = end < 0 ? "never ended" : `after ${time((end - start) / 1e6)}`;
-  return [`${data.lanes[lane]}: ${data.operations.functions[f]}${value ? ` ${value}` : ""}`,
+  return [`process ${process}: ${data.operations.functions[f]}${value ? ` ${value}` : ""}`,
     `${data.operations.keys[key]}, at node ${node ?? "?"}`, `${became}, ${took}`,
-    `from ${at(start / 1e6)}; process ${process} on line ${line} of the history`,
-    ...(best[IN_VIOLATION] ? ["part of the contradiction"] : [])];
+    `from ${at(start / 1e6)}; line ${line} of the history`];
 }
 
 // ── navigation ─── ─────────────────────────────────────────────────────────────────────────────
@@ -616,10 +678,14 @@ function zoom(factor, center) {
   const share = (center - view[0]) / (view[1] - view[0]);
   setView(center - span * share, center + span * (1 - share));
 }
-function show([from, to]) {
+function show(violation) {
+  shown = violation;
+  const [from, to] = spanOf(violation);
   const margin = Math.max((to - from) * .5, .02);
   setView(from - margin, to + margin);
-  plot.scrollIntoView({ behavior: "smooth", block: "nearest" });
+  announcement.textContent = `Marked: ${violation.marks.map(describeMark).join("; ")}.`;
+  // The lanes with the marks are at the bottom.
+  announcement.scrollIntoView({ behavior: "smooth", block: "end" });
   plot.focus({ preventScroll: true });
 }
 function hover(event) {
@@ -712,7 +778,7 @@ function timeline() {
     plot, announcement,
     element("p", { class: "note" }, `${number(rows.length)} of ${number(count)} operations on ` +
       `registers are drawn.${thinned}` +
-      `${data.violations.length ? " Those of a violation are red." : ""} ` +
+      `${shown ? " The steps of one violation are red, with their numbers." : ""} ` +
       "Failed operations and unknown outcomes are normal during faults."),
     keys);
 }

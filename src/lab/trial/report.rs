@@ -23,9 +23,8 @@ use super::summary::{Summary, common_name};
 use super::verdict::{ClusterDescription, TrialRecording, TrialVerdict};
 use super::workload::Workload;
 use kvraft_chaos::scenario::Finding;
+use kvraft_checker::explanation::CitedStep;
 use kvraft_checker::history::{Call, FUNCTIONS, Found, History, Operation, Outcome};
-use kvraft_checker::judge::Violation;
-use kvraft_checker::store::CitedRequest;
 use kvraft_host::observe::VERSION;
 use kvraft_text::advice::Command;
 use kvraft_types::NodeId;
@@ -65,12 +64,13 @@ struct ReportData<'a> {
     curves: &'a Curves,
     /// End of the timeline in seconds.
     end: f64,
-    lanes: Vec<String>,
+    /// Number of clients that work at the same time. A process has the lane `process % lanes`.
+    lanes: u64,
     operations: DrawnOperations,
-    /// Steps of the violations that are not among the operations.
-    requests: Vec<Value>,
     injuries: Vec<Value>,
     leaderships: Vec<Value>,
+    violation_count: usize,
+    /// The shortest violation of each kind.
     violations: Vec<ReportedViolation<'a>>,
     known_bugs: Vec<&'a BugMatch>,
     history: Value,
@@ -87,7 +87,7 @@ struct DrawnOperations {
     functions: [&'static str; FUNCTIONS.len()],
     keys: Vec<String>,
     /// Lane, process, function, outcome, start and end (in microseconds; -1: no end), key, node,
-    /// line, value, and 1 for a part of a contradiction or else 0.
+    /// line and value.
     rows: Vec<Value>,
 }
 
@@ -99,10 +99,17 @@ struct ReportedViolation<'a> {
     common_name: Option<&'static str>,
     story: &'a [String],
     why: &'a str,
-    lanes: Vec<String>,
-    /// Period of the contradiction in seconds.
-    span: Option<(f64, f64)>,
+    marks: Vec<Mark>,
     known_bug: Option<&'a BugMatch>,
+}
+
+/// Step of a violation's story in the timeline. The times are in seconds.
+#[derive(Serialize)]
+struct Mark {
+    number: usize,
+    process: Option<u64>,
+    begun: f64,
+    ended: f64,
 }
 
 /// Returns the whole page. `command` is its heading, and `path` the location of the history.
@@ -116,22 +123,17 @@ pub fn page(judgement: &Judgement, command: &str, path: &str) -> String {
 }
 
 fn data<'a>(judgement: &'a Judgement, command: &'a str, path: &str) -> ReportData<'a> {
-    let Judgement { record, result, known_bugs: known, details, statistics, summary, .. } =
-        judgement;
+    let Judgement { record, result, known_bugs: known, statistics, summary, .. } = judgement;
     let history = record.history();
     // The page begins with the violation that the reason describes.
     let is_main = |it: &FoundViolation<'_>| Some(it.index) == summary.subject;
-    let main = all_violations(&result.subjects, known).into_iter().filter(is_main);
+    let all = all_violations(&result.subjects, known);
+    let violation_count = all.len();
+    let main = all.into_iter().filter(is_main);
     let others = distinct_violations(&result.subjects, known).into_iter();
     let violations = Vec::from_iter(main.chain(others.filter(|it| !is_main(it))));
     let part: BTreeSet<usize> =
         violations.iter().flat_map(|it| it.violation.part.iter().copied()).collect();
-    let cited = |it: &FoundViolation<'_>| details.get(&it.index).map_or(&[][..], |it| &it.requests);
-    let request = |it: &CitedRequest| {
-        let [begun, ended] = [it.called, it.ended].map(|at| at.time.map(seconds));
-        json!({ "begun": begun, "ended": ended.or(begun), "text": it.text, "node": it.node,
-                "line": it.called.line })
-    };
     let injected_fault = |it: &super::InjectedFault| {
         let begun = seconds(it.begun);
         let ended = seconds(it.ended);
@@ -143,9 +145,6 @@ fn data<'a>(judgement: &'a Judgement, command: &'a str, path: &str) -> ReportDat
         let since = seconds(it.since);
         json!({ "since": since, "leader": it.leader, "term": it.term })
     };
-    let lanes = lanes(record);
-    let reported = violations.iter().map(|it| reported_violation(history, &lanes, it, cited(it)));
-    let reported = reported.collect();
     ReportData {
         verdict: result.verdict,
         command,
@@ -165,12 +164,12 @@ fn data<'a>(judgement: &'a Judgement, command: &'a str, path: &str) -> ReportDat
         statistics,
         curves: &statistics.curves,
         end: seconds(end(history).max(record.worked.as_nanos() as u64)),
-        lanes,
+        lanes: record.lanes,
         operations: drawn(record, &part),
-        requests: violations.iter().flat_map(cited).map(request).collect(),
         injuries: record.injected_faults.iter().map(injected_fault).collect(),
         leaderships: record.leaderships.iter().map(leadership).collect(),
-        violations: reported,
+        violation_count,
+        violations: violations.iter().map(|found| reported_violation(history, found)).collect(),
         known_bugs: known.bugs(),
         history: json!({ "path": path, "lines": record.recording.lines,
                          "xxh3": record.recording.hash }),
@@ -201,47 +200,22 @@ pub fn markdown(judgement: &Judgement) -> Option<String> {
 
 fn reported_violation<'a>(
     history: &History,
-    lanes: &[String],
     &FoundViolation { subject, violation, known_bug, .. }: &FoundViolation<'a>,
-    requests: &[CitedRequest],
 ) -> ReportedViolation<'a> {
-    let operations = violation.part.iter().map(|index| &history.operations[*index]);
-    let positions = operations.flat_map(|it| [it.called].into_iter().chain(it.ended));
-    let positions = positions.chain(requests.iter().flat_map(|it| [it.called, it.ended]));
-    let times = positions.filter_map(|position| position.time);
-    let began = times.clone().min();
-    let ended = times.max();
+    let mark = |&CitedStep { number, process, called, ended }: &CitedStep| {
+        let begun = seconds(called.time?);
+        let ended = ended.and_then(|position| position.time).map_or(begun, seconds);
+        Some(Mark { number, process, begun, ended })
+    };
     ReportedViolation {
         key: subject.name(history),
         property: violation.property.name(),
         common_name: common_name(violation, history),
         story: &violation.story.lines,
         why: &violation.story.why,
-        lanes: lanes_of_processes(violation, history, lanes),
-        span: began.zip(ended).map(|(began, ended)| (seconds(began), seconds(ended))),
+        marks: violation.story.cited.iter().filter_map(mark).collect(),
         known_bug,
     }
-}
-
-/// Says in which lane of the timeline each process of a story is. A client becomes a new process
-/// whenever it reconnects, so a reader could not find it by that number.
-fn lanes_of_processes(violation: &Violation, history: &History, lanes: &[String]) -> Vec<String> {
-    let processes = violation.part.iter().map(|index| history.operations[*index].process);
-    let describe = |process| {
-        let lane = (process as usize).checked_rem(lanes.len())?;
-        Some(format!("process {process} is {}", lanes[lane]))
-    };
-    BTreeSet::from_iter(processes).into_iter().filter_map(describe).collect()
-}
-
-/// Returns the names of the lanes: the clients, and then the nodes' readers.
-fn lanes(record: &TrialRecording) -> Vec<String> {
-    let clients = u64::from(record.workload.clients);
-    let lane = |lane| match lane {
-        client if client < clients => format!("client {client}"),
-        reader => format!("reader {}", reader - clients + 1),
-    };
-    (0..record.lanes).map(lane).collect()
 }
 
 fn drawn(record: &TrialRecording, part: &BTreeSet<usize>) -> DrawnOperations {
@@ -269,7 +243,7 @@ fn drawn(record: &TrialRecording, part: &BTreeSet<usize>) -> DrawnOperations {
         };
         *counter += 1;
         if part.contains(&index) || (*counter - 1) % each == 0 {
-            rows.push(row(operation, record.lanes, part.contains(&index)));
+            rows.push(row(operation, record.lanes));
         }
     }
     let left_out = match (each_notable, each_other) {
@@ -293,7 +267,7 @@ fn is_slow(operation: &Operation) -> bool {
     took.is_none_or(|took| took > SLOW_NANOS)
 }
 
-fn row(operation: &Operation, lanes: u64, in_violation: bool) -> Value {
+fn row(operation: &Operation, lanes: u64) -> Value {
     let f = FUNCTIONS.iter().position(|name| *name == operation.call.name());
     let outcome = match operation.outcome {
         Outcome::Ok { .. } => 0,
@@ -316,7 +290,6 @@ fn row(operation: &Operation, lanes: u64, in_violation: bool) -> Value {
         operation.node,
         operation.called.line,
         value(operation),
-        u8::from(in_violation),
     ])
 }
 

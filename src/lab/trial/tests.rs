@@ -102,8 +102,7 @@ fn judge(record: &TrialRecording, limits: Limits<'_>) -> TrialResult {
 
 fn html(record: &TrialRecording, result: &TrialResult) -> String {
     let bugs = Default::default();
-    let details = Default::default();
-    let judgement = Judgement::new(record.clone(), result.clone(), bugs, details, Duration::ZERO);
+    let judgement = Judgement::new(record.clone(), result.clone(), bugs, Duration::ZERO);
     super::report::page(&judgement, "kvctl verify", "/h.jsonl")
 }
 
@@ -167,7 +166,7 @@ fn a_power_cut_counts_once_and_only_with_its_kill() {
 }
 
 #[test]
-fn the_report_names_a_stale_read_and_the_lane_of_its_client() {
+fn the_report_names_a_stale_read_and_the_time_of_each_step() {
     let read = |at, value| {
         [event(17, Type::Invoke, "read", at, None), event(17, Type::Ok, "read", at, Some(value))]
     };
@@ -175,7 +174,7 @@ fn the_report_names_a_stale_read_and_the_lane_of_its_client() {
         [write("a", SECOND), write("b", 2 * SECOND), read(3 * SECOND, "a"), read(4 * SECOND, "b")];
     let (_, page) = page(&record(&steps.concat()));
     assert!(page.contains(r#""common_name":"stale read""#));
-    assert!(page.contains("process 17 is client 2"), "there are 15 lanes");
+    assert!(page.contains(r#"{"number":3,"process":17,"begun":3.0,"ended":3.0}"#));
 }
 
 #[test]

@@ -41,7 +41,7 @@ fn judge(traffic: &Traffic, edit: &Edit) -> Verdict {
 
 fn judge_beginning(traffic: &Traffic, edit: &Edit, packets: usize) -> Verdict {
     let verdicts = store::check_lines(traffic.record(edit, packets)).unwrap();
-    let bugs = verdicts.details.values().map(|details| bug_with(details.form?));
+    let bugs = verdicts.forms.values().map(|form| bug_with((*form)?));
     match bugs.collect::<Option<Vec<_>>>().as_deref() {
         None => Verdict::Caught,
         Some([]) => Verdict::Valid,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::explanation::{Explanation, describe_operation};
+use crate::explanation::{CitedStep, Explanation, describe_operation};
 use crate::history::log::{Answer, Topic};
 use crate::history::message::Request;
 use crate::history::{History, HistoryPosition, Key, Operation};
@@ -70,23 +70,6 @@ pub enum Form {
     LockAfterExpiry,
     /// A lease ended, although it had to live between these times.
     EarlyEnd { from: u64, until: u64 },
-}
-
-/// Facts that only a [`Violation`] of the model has.
-#[derive(Clone, Debug, Default)]
-pub struct Details {
-    pub form: Option<Form>,
-    /// Steps of the story that are not among the history's operations.
-    pub requests: Vec<CitedRequest>,
-}
-
-#[derive(Clone, Debug)]
-pub struct CitedRequest {
-    pub node: Option<u64>,
-    /// For the message of a watch, its arrival.
-    pub called: HistoryPosition,
-    pub ended: HistoryPosition,
-    pub text: String,
 }
 
 /// Step of a story.
@@ -160,16 +143,16 @@ impl<'a> Finding<'a> {
     }
 
     /// `by_end` has the index of the operation that ends on each line.
-    fn explain(mut self, history: &History, by_end: &BTreeMap<u64, usize>) -> (Violation, Details) {
+    fn explain(mut self, history: &History, by_end: &BTreeMap<u64, usize>) -> Violation {
         self.evidence.sort_by_key(|it| it.position());
         self.evidence.dedup_by_key(|it| it.position());
-        let mut details = Details { form: self.form, requests: Vec::new() };
-        let mut story = Explanation { lines: Vec::new(), why: self.why };
+        let mut story = Explanation { lines: Vec::new(), why: self.why, cited: Vec::new() };
         let mut part = Vec::new();
         for (number, evidence) in (1..).zip(self.evidence) {
             let text = match evidence {
                 Evidence::Operation(operation) => {
                     part.extend(operation.ended.map(|ended| by_end[&ended.line]));
+                    story.cited.push(CitedStep::of(number, operation));
                     describe_operation(history, operation, true, true)
                 }
                 Evidence::Answer(answer) => {
@@ -179,25 +162,17 @@ impl<'a> Finding<'a> {
                         let operation = &history.operations[**index];
                         operation.node == answer.to.node && operation.called < answer.to.called
                     };
-                    match next.filter(is_its_own) {
-                        Some(index) => part.push(*index),
-                        None => details.requests.push(CitedRequest {
-                            node: answer.to.node,
-                            called: evidence.position(),
-                            ended: answer.reply.at,
-                            text: answer.to.request.to_string(),
-                        }),
-                    }
+                    part.extend(next.filter(is_its_own));
+                    let called = evidence.position();
+                    let ended = Some(answer.reply.at);
+                    story.cited.push(CitedStep { number, process: None, called, ended });
                     answer.to_string()
                 }
             };
             story.lines.push(format!("{number}. {text}"));
         }
         part.sort_unstable();
-        (
-            Violation { property: self.rule.property(), part, story, is_reason_specific: true },
-            details,
-        )
+        Violation::new(self.rule.property(), part, story)
     }
 }
 
@@ -222,7 +197,7 @@ impl<'a> Findings<'a> {
         history: &History,
         indexes: &BTreeMap<&Key, usize>,
         all_keys: usize,
-    ) -> Vec<(Subject, Details)> {
+    ) -> Vec<(Subject, Option<Form>)> {
         if self.0.is_empty() {
             return Vec::new();
         }
@@ -233,8 +208,9 @@ impl<'a> Findings<'a> {
             if keys.is_empty() {
                 keys.push(all_keys);
             }
-            let (violation, details) = finding.explain(history, &by_end);
-            (Subject { keys, verdict: SubjectVerdict::Violated(Box::new(violation)) }, details)
+            let form = finding.form;
+            let violation = finding.explain(history, &by_end);
+            (Subject { keys, verdict: SubjectVerdict::Violated(Box::new(violation)) }, form)
         };
         self.0.into_values().map(subject).collect()
     }

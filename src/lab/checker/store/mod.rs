@@ -48,7 +48,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use self::findings::Findings;
-pub use self::findings::{CitedRequest, Details, Form};
+pub use self::findings::Form;
 use self::order::{Highest, Order};
 use self::schedule::Schedule;
 pub use self::story::describe_response;
@@ -60,15 +60,15 @@ use crate::judge::{Limits, Subject, SubjectVerdict, UnknownReason, check_operati
 /// Verdicts of the model and of the search.
 pub struct Verdicts {
     pub subjects: Vec<Subject>,
-    /// Details of the model's violations, by the index of their subject.
-    pub details: BTreeMap<usize, Details>,
+    /// Form of each of the model's violations, by the index of their subject.
+    pub forms: BTreeMap<usize, Option<Form>>,
 }
 
 /// Checks a history: its whole messages against the model, and its operations by a search. Each
 /// rule that the messages violate adds a subject with its first violation.
 pub fn check_history(history: &History, Limits { steps, go_on }: Limits<'_>) -> Verdicts {
     let log = &*history.messages;
-    let mut verdicts = Verdicts { subjects: Vec::new(), details: BTreeMap::new() };
+    let mut verdicts = Verdicts { subjects: Vec::new(), forms: BTreeMap::new() };
     let mut others = Vec::new();
     if let Some(own_keys) = log.own_keys() {
         let indexes: BTreeMap<&Key, usize> = history.keys.iter().zip(0..).collect();
@@ -78,8 +78,8 @@ pub fn check_history(history: &History, Limits { steps, go_on }: Limits<'_>) -> 
             Some(()) => SubjectVerdict::Valid,
             None => SubjectVerdict::Unknown(UnknownReason::Stopped),
         };
-        for (subject, details) in findings.into_subjects(history, &indexes, own_keys[0]) {
-            verdicts.details.insert(verdicts.subjects.len(), details);
+        for (subject, form) in findings.into_subjects(history, &indexes, own_keys[0]) {
+            verdicts.forms.insert(verdicts.subjects.len(), form);
             verdicts.subjects.push(subject);
         }
         others.extend(own_keys.map(|key| Subject { keys: vec![key], verdict: verdict.clone() }));

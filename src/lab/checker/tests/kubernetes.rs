@@ -152,11 +152,10 @@ fn only_a_narrow_violation_has_a_form_and_it_hides_no_other() {
     ] {
         let history = read(&CORRECT.replace(old, new)).unwrap().finish();
         let limits = Limits { steps: 1_000, go_on: &mut |_| true };
-        let Verdicts { subjects, details } = check_history(&history, limits);
+        let Verdicts { subjects, forms } = check_history(&history, limits);
         let violated =
             (0..subjects.len()).filter(|it| subjects[*it].verdict != SubjectVerdict::Valid);
-        let found: Vec<_> =
-            violated.map(|index| details.get(&index).and_then(|it| it.form)).collect();
+        let found: Vec<_> = violated.map(|index| forms.get(&index).copied().flatten()).collect();
         // One wrong line may violate further rules, which have no form.
         assert!(found.starts_with(expected), "{new}: {found:?}");
         assert!(found[expected.len()..].iter().all(Option::is_none), "{new}: {found:?}");

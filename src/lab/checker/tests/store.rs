@@ -38,10 +38,10 @@ fn violations(steps: &[&str]) -> Vec<(String, Option<Form>)> {
     }
     let history = reader.finish();
     let verdicts = store::check_history(&history, Limits { steps: 1, go_on: &mut |_| true });
-    let found = verdicts.details.iter().map(|(index, details)| {
+    let found = verdicts.forms.iter().map(|(index, form)| {
         let subject = &verdicts.subjects[*index];
         let SubjectVerdict::Violated(violation) = &subject.verdict else { unreachable!() };
-        (format!("{}: {}", subject.name(&history), violation.story.why), details.form)
+        (format!("{}: {}", subject.name(&history), violation.story.why), *form)
     });
     found.collect()
 }

@@ -1,6 +1,5 @@
 //! The verdict on a trial's observations, and on a scenario's expectations.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
@@ -15,7 +14,7 @@ use crate::verdict::{TrialRecording, TrialResult, TrialVerdict};
 use kvraft_chaos::scenario::{ExpectationResult, Finding};
 use kvraft_checker::DEFAULT_MAX_STEPS;
 use kvraft_checker::judge::Limits;
-use kvraft_checker::store::{Details, Verdicts, check_history};
+use kvraft_checker::store::check_history;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -24,8 +23,6 @@ pub struct Judgement {
     pub record: TrialRecording,
     pub result: TrialResult,
     pub known_bugs: BugMatches,
-    /// By the index of their subject.
-    pub(crate) details: BTreeMap<usize, Details>,
     pub statistics: Statistics,
     pub properties: Vec<PropertyResult>,
     pub summary: Summary,
@@ -68,7 +65,6 @@ impl Judgement {
         record: TrialRecording,
         result: TrialResult,
         known_bugs: BugMatches,
-        details: BTreeMap<usize, Details>,
         took: Duration,
     ) -> Judgement {
         let statistics = Statistics::of(&record);
@@ -80,7 +76,6 @@ impl Judgement {
             record,
             result,
             known_bugs,
-            details,
             statistics,
             properties,
             took,
@@ -132,6 +127,6 @@ fn judge(
     let limits = Limits { steps: DEFAULT_MAX_STEPS, go_on: &mut go_on };
     let verdicts = check_history(record.history(), limits);
     let (verdict, known_bugs) = known_bugs::judge(&record, &verdicts, accepted);
-    let Verdicts { subjects, details } = verdicts;
-    Judgement::new(record, TrialResult { subjects, verdict }, known_bugs, details, began.elapsed())
+    let result = TrialResult { subjects: verdicts.subjects, verdict };
+    Judgement::new(record, result, known_bugs, began.elapsed())
 }

@@ -140,9 +140,8 @@ pub fn judge(
         }
         form => bug_with(form).filter(|bug| is_present(bug)),
     };
-    let details = verdicts.details.iter();
-    let bugs =
-        BTreeMap::from_iter(details.filter_map(|(at, found)| Some((*at, bug_of(found.form?)?))));
+    let forms = verdicts.forms.iter();
+    let bugs = BTreeMap::from_iter(forms.filter_map(|(at, form)| Some((*at, bug_of((*form)?)?))));
 
     let mut matches = BugMatches::default();
     let has_diverged = bugs.values().any(|bug| **bug == FAILED_TRANSACTION);

@@ -38,7 +38,8 @@ impl RegisterOperations {
 
     pub fn next(&mut self, keys: &mut KeyPool) -> PlannedOperation {
         self.drawn += 1;
-        let fresh = format!("{}.{}", self.client, self.drawn);
+        // In an explanation, a value such as `3.127` would look like a time.
+        let fresh = format!("v{}-{}", self.client, self.drawn);
         let slot = keys.draw(&mut self.random);
         let call = match (slot.kind, self.random.below(100)) {
             (WorkloadKind::CompareAndSwap, 0..25) => Call::Read,

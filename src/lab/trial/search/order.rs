@@ -2,7 +2,8 @@
 //!
 //! A search rarely has time for all plans, so it makes them in rounds. The first round has the
 //! faults that have found bugs in real programs, and a search passes only after it. All tests of a
-//! suite finish a round before any of them begins the next.
+//! suite finish a round before any of them begins the next. Faults of nodes come late, and those of
+//! a teardown last.
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Round {

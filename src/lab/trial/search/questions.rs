@@ -6,7 +6,10 @@
 //!    has more time? Then it is only slower than the test. kvctl sees that while a hook holds the
 //!    test before its clean-up, or while it [waits](crate::search::kubernetes::silence) for a
 //!    silent service.
-//! 3. Otherwise, the failure is a bug. So is a crash, and a finding before the failure.
+//! 3. Otherwise, the failure is a bug. So is a crash, a data race, a hang, and a finding before
+//!    the failure.
+//!
+//! A program that retries four times or more with a dead lease, token or node has not given up.
 
 #[cfg(test)]
 mod tests;
