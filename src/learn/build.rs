@@ -11,7 +11,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         let mut files = fs::read_dir(format!("course/{kind}s"))?.collect::<Result<Vec<_>, _>>()?;
         files.sort_by_key(fs::DirEntry::file_name);
         for file in files {
-            let (name, text) = (file.file_name(), fs::read_to_string(file.path())?);
+            let name = file.file_name();
+            let text = without_output(&fs::read_to_string(file.path())?);
             // A number before the name gives the order of the course.
             let name = name.to_string_lossy();
             let name = name.trim_start_matches(|c: char| c.is_ascii_digit() || c == '-');
@@ -19,4 +20,10 @@ fn main() -> Result<(), Box<dyn Error>> {
         }
     }
     Ok(fs::write(Path::new(&env::var("OUT_DIR")?).join("built_in.rs"), format!("[{items}]"))?)
+}
+
+/// Removes the expected output of a golden script, which runs from `---` to the next empty line.
+fn without_output(script: &str) -> String {
+    let blocks = script.split("\n\n").flat_map(|block| block.split("\n---\n").next());
+    Vec::from_iter(blocks).join("\n\n")
 }

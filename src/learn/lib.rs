@@ -11,10 +11,10 @@ macro_rules! chapters {
     ($($name:literal)*) => { &[$(($name, include_str!(concat!("chapters/", $name))),)*] };
 }
 
-/// Name and source of each chapter of the cores, which the lessons and the console show.
+/// Name and source of each chapter, which the lessons and the console show.
 pub const CHAPTERS: &[(&str, &str)] = chapters! {
     "state" "election" "replication" "progress" "safety" "commit_index" "membership" "snapshot"
-    "read_index" "transfer" "timeouts" "handover" "durability" "apply" "validation"
+    "read_index" "transfer" "timeouts" "handover" "durability" "apply" "validation" "sessions"
     "vote" "proposal" "notarization" "nullification" "finalization" "certificates" "restart"
     "requests" "reads" "catch_up" "evidence"
 };

@@ -113,6 +113,9 @@ for (const browserName of Object.keys(BROWSERS)) {
       await teacher.click("#share");
       const linkText = () => globalThis.document.getElementById("link").value;
       const shared = await teacher.until("no link", linkText);
+      await teacher.page.type("#script", " ");
+      assert.equal(await teacher.page.$eval("#link", (field) => field.hidden), true);
+      await teacher.page.keyboard.press("Backspace");
       // The browsers have no common way to choose the place of a download.
       await teacher.page.evaluate(() => {
         URL.createObjectURL = (blob) => blob.text().then((text) => (globalThis.saved = text));

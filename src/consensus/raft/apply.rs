@@ -1,5 +1,4 @@
-//! Delivery of committed entries to the state machine (figure 2: "If commitIndex > lastApplied:
-//! increment lastApplied, apply log\[lastApplied\] to state machine").
+//! Delivery of committed entries to the state machine (figure 2, `lastApplied`).
 //!
 //! The state machine may be slow, and after a restart it has many entries to apply. So only a
 //! limited number of bytes is in flight to it, and entries that are not cached are read from disk.

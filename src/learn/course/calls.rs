@@ -2,12 +2,13 @@
 //!
 //! The page owns its run, and sends all steps with each move. So tabs do not disturb each other.
 
+use crate::stepper::limits::SCRIPT_BYTES;
 use crate::stepper::{COMMANDS, Replayer};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::course::catalog;
-use crate::course::script_file::{run_built_in, run_script};
+use crate::course::script_file::{run_built_in, run_text, too_large};
 
 /// Title of a script from the page that has none.
 pub const UNTITLED: &str = "Your script";
@@ -30,7 +31,11 @@ impl Calls {
         Some(match name {
             "catalog" => Ok(to_json(json!({ "items": catalog::items(), "commands": COMMANDS }))),
             "lesson" => run_built_in(&String::from_utf8_lossy(body)).map(to_json),
-            "script" => run_script(UNTITLED, &String::from_utf8_lossy(body)).map(to_json),
+            "script" if body.len() > SCRIPT_BYTES => Err(too_large()),
+            "script" => Ok(match run_text(UNTITLED, &String::from_utf8_lossy(body)) {
+                Ok(run) => to_json(run),
+                Err(mistake) => to_json(json!({ "mistake": mistake })),
+            }),
             "move" => self.make_move(body),
             _ => return None,
         })

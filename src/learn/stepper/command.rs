@@ -13,7 +13,6 @@ use crate::stepper::machine::is_assignment;
 use crate::stepper::network::Selection;
 use crate::stepper::properties::Property;
 use crate::stepper::setup::Setup;
-use crate::stepper::shorthand::Words;
 use crate::stepper::visibility::{self, Part};
 
 /// Form and effect of each command.
@@ -58,8 +57,14 @@ pub const COMMANDS: &[(&str, &str)] = &[
 const CLUSTER_OPTIONS: &str = "bug=NAME, logs=2,2|2|3, disks=by-hand, reads=by-lease, \
     pre-vote=off, keep=ENTRIES, chunk=BYTES, show=PROPERTY,..., core=simplex";
 
+const COMMENTS: &str = "a comment begins with #";
+
 /// Highest term and other number in an option.
 const MAX_OPTION: u64 = 1000;
+
+/// Words of one command. They are parsed when it runs, because a word such as `leader` depends on
+/// the commands before it.
+pub type Words = Vec<String>;
 
 pub enum Line {
     Cluster(Cluster),
@@ -130,7 +135,8 @@ pub enum Tampering {
 
 impl Line {
     pub fn parse(text: &str) -> Result<Line, String> {
-        let split = |text| shlex::split(text).ok_or("a quote is not closed");
+        let unclosed = || format!("a quote is not closed in `{text:.40}`; {COMMENTS}");
+        let split = |text| shlex::split(text).ok_or_else(unclosed);
         let mut commands = split_at_semicolons(text).map(split).collect::<Result<Vec<_>, _>>()?;
         commands.retain(|words| !words.is_empty());
         let first = commands.first().ok_or("a command is missing")?;
@@ -264,12 +270,20 @@ fn node_action(name: &str, arguments: &[&str]) -> Result<NodeAction, String> {
     })
 }
 
+pub fn is_command(name: &str) -> bool {
+    command_names().any(|known| known == name)
+}
+
+fn command_names() -> impl Iterator<Item = &'static str> {
+    COMMANDS.iter().filter_map(|(form, _)| form.split(' ').next())
+}
+
 /// Returns the form of a command, or all commands if there is none of this name.
-fn usage(name: &str) -> String {
-    let names: Vec<_> = COMMANDS.iter().filter_map(|(form, _)| form.split(' ').next()).collect();
-    match names.iter().position(|known| *known == name) {
+pub fn usage(name: &str) -> String {
+    let names = Vec::from_iter(command_names()).join(", ");
+    match command_names().position(|known| known == name) {
         Some(at) => format!("expected a line of the form `{}`", COMMANDS[at].0),
-        None => format!("`{name:.40}` is not a command; choose one of {}", names.join(", ")),
+        None => format!("`{name:.40}` is not a command; choose one of {names}; {COMMENTS}"),
     }
 }
 
@@ -284,7 +298,11 @@ fn node(word: &str) -> Result<NodeId, String> {
 }
 
 fn write(word: &str) -> Result<String, String> {
+    let is_half = word.starts_with(['=', '+']) && word.contains('=') || word.ends_with('=');
     match word.chars().count() {
+        _ if is_half => {
+            Err(format!("`{word:.40}` is not a write; type one without spaces, as x=1"))
+        }
         1..=limits::WRITE_CHARS => Ok(word.to_owned()),
         _ => Err(format!("a write has 1 to {} characters", limits::WRITE_CHARS)),
     }

@@ -7,12 +7,12 @@ use bytes::Bytes;
 use kvraft_core_api::FaultModel;
 use kvraft_types::NodeId;
 
-use crate::stepper::command::{Command, NodeAction, Tampering};
+use crate::stepper::command::{Command, NodeAction, Tampering, Words};
 use crate::stepper::frame::{Frame, Sentence, node_list};
 use crate::stepper::group::{Group, TICK_MILLIS};
 use crate::stepper::limits;
 use crate::stepper::network::{Envelope, Selection};
-use crate::stepper::shorthand::{Words, expand};
+use crate::stepper::shorthand::expand;
 use crate::stepper::stepped_core::SteppedCore;
 
 /// Longest time that `next` waits for a timer.

@@ -56,7 +56,10 @@ impl Interpreter {
         let (frames, mut trace) = match &mut self.group {
             Some(AnyGroup::Raft(group)) => run(group, &mut self.usage, &line, text)?,
             Some(AnyGroup::Simplex(group)) => run(group, &mut self.usage, &line, text)?,
-            None => return Err("start a cluster first, for example with `cluster 3`".to_owned()),
+            None => {
+                let word = text.split_whitespace().next().unwrap_or_default();
+                return Err(format!("a script begins like `cluster 3`, and not with `{word:.40}`"));
+            }
         };
         let violations: Vec<_> = frames.iter().flat_map(|frame| &frame.violations).collect();
         if expects_break && violations.is_empty() {

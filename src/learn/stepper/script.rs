@@ -1,6 +1,4 @@
 //! The file of a script: commands, and the comments that explain them.
-//!
-//! A golden script has its expected output between `---` and the next empty line. That is skipped.
 
 use std::collections::BTreeSet;
 use std::{fmt, mem};
@@ -44,7 +42,7 @@ pub struct Run {
     pub unexpected_violation: Option<usize>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Serialize)]
 pub struct ScriptError {
     pub line: usize,
     pub why: String,
@@ -58,11 +56,10 @@ impl fmt::Display for ScriptError {
 
 impl<'a> Script<'a> {
     pub fn parse(text: &'a str) -> Script<'a> {
-        let (mut script, mut comment, mut is_output) = (Script::default(), Vec::new(), false);
+        let mut script = Script::default();
+        let mut comment = Vec::new();
         for (text, number) in text.lines().map(str::trim).zip(1..) {
-            is_output = text == "---" || is_output && !text.is_empty();
             match text.strip_prefix('#').map(str::trim) {
-                _ if is_output => {}
                 Some(words) => match words.strip_prefix("Title:") {
                     Some(title) if script.title.is_none() => script.title = Some(title.trim()),
                     _ => comment.push(words),

@@ -1,5 +1,4 @@
-//! Client sessions: they distinguish a retry from a new write, so that each write takes effect
-//! exactly once (dissertation §6.3).
+//! Client sessions, with which a retried write takes effect only once (§8; dissertation §6.3).
 //!
 //! # The problem
 //!

@@ -9,13 +9,11 @@ use futures::future::LocalBoxFuture;
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use hyper::{Method, Request, Response, StatusCode};
-use kvraft_host::observe::{
-    ExtraRoutes, HttpError, HttpLimits, HttpServer, ProbeSource, Registry, RouteBody,
-};
+use kvraft_host::observe::{ExtraRoutes, HttpError, HttpServer, ProbeSource, Registry, RouteBody};
 use kvraft_learn::course::{Calls, UNTITLED, run_script, too_large};
 use kvraft_learn::stepper::limits;
-use kvraft_supervisor::console::Token;
 use kvraft_supervisor::console::site::{self, error_response, json};
+use kvraft_supervisor::console::{Token, http_limits};
 
 use crate::lessons_site::source::{Source, on_stepper_thread};
 use crate::lessons_site::{export, page};
@@ -45,8 +43,8 @@ pub fn serve(port: u16, first: Option<Source>) -> Result<(HttpServer, String), S
     let token = site::temporary_token();
     let routes = Rc::new(Routes { token: token.clone(), first, calls: Rc::default() });
     let registry = Rc::new(Registry::new("kvctl").map_err(|error| error.to_string())?);
-    let (address, limits) = ((Ipv4Addr::LOCALHOST, port).into(), HttpLimits::default());
-    match HttpServer::start(address, limits, registry, routes.clone(), Some(routes)) {
+    let address = (Ipv4Addr::LOCALHOST, port).into();
+    match HttpServer::start(address, http_limits(), registry, routes.clone(), Some(routes)) {
         Ok(server) => {
             let url =
                 format!("http://{}{PREFIX}{query}#token={}", server.address(), token.as_str());

@@ -124,7 +124,7 @@ impl<C: SteppedCore> Group<C> {
             Some((client, first)) if is_skipped => {
                 let why = format!("the session of client {client} shows that entry {first} was");
                 let text = format!("Node {id} skips entry {index}: {why} the same request.");
-                self.say(Sentence::notable("apply", text));
+                self.say(Sentence::notable("sessions", text));
             }
             Some((client, first)) => {
                 let text = format!(

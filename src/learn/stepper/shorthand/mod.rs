@@ -4,11 +4,8 @@ mod nodes;
 
 use kvraft_text::units::parse_duration;
 
+use crate::stepper::command::{Words, is_command, usage};
 pub use nodes::Situation;
-
-/// Words of one command. They are parsed when it runs, because a word such as `leader` depends on
-/// the commands before it.
-pub type Words = Vec<String>;
 
 /// Faults of kvctl that a lesson lacks, each with the nearest command.
 const NEAREST: &[(&str, &str)] = &[
@@ -72,7 +69,8 @@ pub fn expand(words: &[String], now: &Situation) -> Result<Vec<Words>, String> {
              kill, stop, start, restart, heal, put and get",
             all.join(" ")
         )),
-        _ => resolve(rest, now),
+        _ if is_command(name) => resolve(rest, now),
+        _ => Err(usage(name)),
     }
 }
 

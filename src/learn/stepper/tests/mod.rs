@@ -18,6 +18,12 @@ fn commands(frames: &[Frame]) -> Vec<String> {
 fn an_error_names_its_line_and_what_is_possible() {
     for (line, expected) in [
         ("delver 1 2", "`delver` is not a command; choose one of cluster, propose"),
+        ("The leader crashes.", "`The` is not a command"),
+        ("It's time.", "not closed in `It's time.`; a comment begins with #"),
+        ("---", "`---` is not a command"),
+        ("propose 1 x = 1", "`=` is not a write"),
+        ("propose 1 x +=1", "`+=1` is not a write"),
+        ("propose 1 x= 1", "`x=` is not a write"),
         ("deliver 1", "`deliver [FROM TO [nth=N]]`"),
         ("deliver 1 4", "there is no node 4; the cluster has nodes 1, 2 and 3"),
         ("read 1 2", "`read NODE`"),
@@ -44,7 +50,7 @@ fn an_error_names_its_line_and_what_is_possible() {
         let error = run(&format!("# A note.\r\ncluster 3\r\n\r\n{line}\r\n")).unwrap_err();
         assert!(error.starts_with("line 4: ") && error.contains(expected), "{line}: {error}");
     }
-    assert!(run("heal").unwrap_err().contains("start a cluster first"));
+    assert!(run("clustr 3").unwrap_err().ends_with("like `cluster 3`, and not with `clustr`"));
     assert!(run("# Only a note.").unwrap_err().contains("no commands"));
 }
 

@@ -7,13 +7,12 @@ use kvraft_core_api::FaultModel;
 use kvraft_types::NodeId;
 
 use super::decision::Decision;
-use crate::stepper::command::Line;
+use crate::stepper::command::{Line, Words};
 use crate::stepper::execution::{Execution, Usage, join};
 use crate::stepper::group::Group;
 use crate::stepper::network::Envelope;
 use crate::stepper::script::Script;
 use crate::stepper::setup::Setup;
-use crate::stepper::shorthand::Words;
 use crate::stepper::stepped_core::SteppedCore;
 
 pub struct Move<'a, C: SteppedCore> {
@@ -170,5 +169,10 @@ pub fn course() -> Vec<(String, String)> {
         .into_iter()
         .map(|kind| fs::read_dir(format!("{}/course/{kind}", env!("CARGO_MANIFEST_DIR"))).unwrap());
     let paths = directories.flatten().map(|file| file.unwrap().path());
-    paths.map(|path| (path.display().to_string(), fs::read_to_string(&path).unwrap())).collect()
+    let without_output = |text: String| {
+        let blocks = text.split("\n\n").flat_map(|block| block.split("\n---\n").next());
+        Vec::from_iter(blocks).join("\n\n")
+    };
+    let script = |path| without_output(fs::read_to_string(path).unwrap());
+    paths.map(|path| (path.display().to_string(), script(path))).collect()
 }

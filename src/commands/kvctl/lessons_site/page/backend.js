@@ -18,6 +18,9 @@ import { unpack } from "./packing.js";
 // After this time, the page says that it is still working.
 const SLOW_MILLIS = 1000;
 
+const NO_ANSWER = "kvctl learn does not answer. This tab keeps your work: save it under Script, " +
+  "or start kvctl learn with the same --port and open its address here.";
+
 const packedContent = byId("content")?.textContent;
 const packedCore = byId("core")?.textContent;
 
@@ -33,10 +36,7 @@ const core = content?.worker && packedCore
 
 export const isPlayableFile = core !== null;
 
-let token = content ? null : takeToken();
-
-// The new address of a restarted server may differ only in its token, which reloads nothing.
-if (!content) addEventListener("hashchange", () => (token = takeToken()));
+const token = content ? null : takeToken();
 
 /**
  * @param {string} path
@@ -44,7 +44,7 @@ if (!content) addEventListener("hashchange", () => (token = takeToken()));
  */
 async function request(path, options = {}) {
   const response = await fetch(path, options).catch(() => {
-    throw new Error("kvctl learn does not answer. You can still save this run under Script.");
+    throw new Error(NO_ANSWER);
   });
   if (!response.ok) throw new Error((await response.json()).refused);
   return response;
@@ -66,11 +66,24 @@ export async function post(path, body = "") {
   }
 }
 
+/** An error in a line of a script. */
+export class Mistake extends Error {
+  /** @param {{line: number, why: string}} mistake */
+  constructor({ line, why }) {
+    super(`line ${line}: ${why}`);
+    this.line = line;
+  }
+}
+
 /**
  * @param {Blob | string} script
  * @returns {Promise<RunData>}
  */
-export const runScript = async (script) => (await post("script", script)).json();
+export async function runScript(script) {
+  const answer = await (await post("script", script)).json();
+  if (answer.mistake) throw new Mistake(answer.mistake);
+  return answer;
+}
 
 /**
  * @param {string} name

@@ -10,6 +10,7 @@ import { startEditor } from "./editor.js";
 import { dialog, element, field, fill, reporting } from "./elements.js";
 import { drawMessageList } from "./message_list.js";
 import { closeChoice, openNetworkMoves, openNodeMoves } from "./moves.js";
+import { takeToken } from "./net.js";
 import { drawPanels } from "./panels.js";
 import { Player } from "./player.js";
 import { drawRing } from "./ring_view.js";
@@ -24,6 +25,7 @@ import { otherTheme, startTheme } from "./theme.js";
 /** @type {Player | undefined} */
 let player;
 let isFromEditor = false;
+const saved = savedMoves.load();
 
 const forward = () => player?.seek(player.at + 1);
 const back = () => player?.seek(player.at - 1);
@@ -71,8 +73,11 @@ function drawDiagrams(shown) {
   if (shown.shows("sequence")) drawSequence(shown);
 }
 
-/** @param {RunData} data */
-function open(data) {
+/**
+ * @param {RunData} data
+ * @param {(player: Player) => unknown} [restore]
+ */
+function open(data, restore) {
   player?.seek(0);
   player = new Player(data, draw);
   document.title = element("title").textContent = data.title;
@@ -81,6 +86,7 @@ function open(data) {
   element("stepper").hidden = false;
   fill("nodes", []);
   player.seek(player.at);
+  restore?.(player);
   return player.prepare();
 }
 
@@ -129,32 +135,40 @@ async function requestedRun() {
   return script && runScript(script);
 }
 
+// Every request comes before the player. A player without its moves would be saved over them.
 async function load() {
   if (exported) return open(exported);
   await loadCatalog();
-  const saved = savedMoves.load();
-  const own = await savedMoves.savedLesson(saved);
+  const own = await savedMoves.rerun(saved?.lesson);
+  const moves = await savedMoves.rerun(saved?.run);
   const data = own ?? (await requestedRun());
   element("catalog").hidden = data !== null;
-  if (data) await (own ? openFromEditor(own) : open(data));
-  if (player && saved) await savedMoves.restore(player, saved);
+  if (own) useOwnScript();
+  if (data) await open(data, (opened) => saved && savedMoves.restore(opened, saved, moves));
 }
 
-/** @param {RunData} data */
-function openFromEditor(data) {
+function useOwnScript() {
   isFromEditor = true;
   leaveCourse();
-  return open(data);
 }
 
+element("starting").remove();
 document.body.classList.toggle("offline", exported !== null);
-if (isPlayableFile) {
-  element("home").setAttribute("href", "?lesson=");
-  // The browser does not load another link to this file by itself.
-  addEventListener("hashchange", () => location.reload());
-}
+if (isPlayableFile) element("home").setAttribute("href", "?lesson=");
+// A browser loads nothing for an address that differs only in its fragment: another link to a
+// playable file, or the token of a restarted server.
+addEventListener("hashchange", () => {
+  if (!isPlayableFile && !exported) takeToken();
+  location.reload();
+});
 startTheme();
 connectControls();
-startEditor(() => player?.comparing?.ruleOff ?? player?.run, openFromEditor);
-addEventListener("pagehide", () => player && savedMoves.save(player, isFromEditor));
+startEditor(() => player?.script() ?? saved?.run ?? saved?.lesson, (data) => {
+  useOwnScript();
+  return open(data);
+});
+// A phone may end a hidden tab without any further event.
+for (const event of ["pagehide", "visibilitychange"]) {
+  addEventListener(event, () => player && savedMoves.save(player, isFromEditor));
+}
 reporting("banner", load);

@@ -2,7 +2,7 @@
 // The position in a run, and the changes between the lesson, the student's run and a comparison.
 
 import { exported, post } from "./backend.js";
-import { field, reporting } from "./elements.js";
+import { element, field, reporting } from "./elements.js";
 import { Run } from "./run.js";
 
 /** @import { Comparison, RunData } from "./run.js" */
@@ -49,9 +49,28 @@ export class Player {
 
   /** The hidden parts of the page. An exercise keeps those of the lesson's end at every step. */
   get hidden() {
-    const { hidden } = (this.comparing?.ruleOff ?? this.run).steps[this.at] ?? this.step;
+    const { hidden } = this.ownRun.steps[this.at] ?? this.step;
     const atEnd = this.lesson.steps[this.lesson.last].hidden;
     return this.isInExercise ? hidden.filter((part) => atEnd.includes(part)) : hidden;
+  }
+
+  /** The parts of the page that appeared together with the current note. */
+  get revealedByNote() {
+    const { steps } = this.run;
+    const noteAt = steps.findIndex(({ note }) => note === this.step.note);
+    return (steps[noteAt - 1]?.hidden ?? []).filter((part) => this.shows(part));
+  }
+
+  /** The student's run, also while the page replays it with the rule on. */
+  get ownRun() {
+    return this.comparing?.ruleOff ?? this.run;
+  }
+
+  /** @returns {string} a script that repeats the student's run */
+  script() {
+    // The conclusion of a challenge gives its solution away.
+    const { conclusion } = (this.lesson.challengeAt < 0 ? this.lesson : this.ownRun).data;
+    return this.ownRun.script(conclusion);
   }
 
   /** @param {string} part of the page */
@@ -135,6 +154,9 @@ export class Player {
     this.run = run.branch(at, frames, comparison);
     this.leftAt = Math.min(this.leftAt, at);
     this.show(this.run.last);
+    // On a phone, the buttons of the moves are far below the verdict.
+    const showVerdict = () => element("verdict").scrollIntoView({ block: "nearest" });
+    if (this.run.isSolvedAt(this.at) && !run.isSolvedAt(at)) requestAnimationFrame(showVerdict);
   }
 
   /**
@@ -174,7 +196,7 @@ export class Player {
   }
 
   endComparison() {
-    [this.run, this.comparing] = [this.comparing?.ruleOff ?? this.run, null];
+    [this.run, this.comparing] = [this.ownRun, null];
     this.seek(this.at);
   }
 }

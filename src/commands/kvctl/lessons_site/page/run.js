@@ -112,14 +112,17 @@ export class Run {
     return isBroken && this.data.comparison !== null;
   }
 
-  /** @returns {string} a script that repeats the run */
-  script() {
+  /**
+   * @param {string[]} conclusion
+   * @returns {string} a script that repeats the run
+   */
+  script(conclusion = this.data.conclusion) {
     /** @param {string[]} note */
     const comment = (note) => (note.length > 0 ? `\n# ${note.join("\n#\n# ")}\n` : "");
     const lines = this.data.frames.map(({ note, hidden, violations, command }) => {
       const expectation = violations.length > 0 ? "expect-break " : "";
       return `${comment(note)}${visibility(hidden)}${expectation}${command}\n`;
     });
-    return `# Title: ${this.data.title}\n${lines.join("")}${comment(this.data.conclusion)}`;
+    return `# Title: ${this.data.title}\n${lines.join("")}${comment(conclusion)}`;
   }
 }

@@ -1,10 +1,12 @@
 // @ts-check
-// The student's own run, which the tab keeps across a reload.
+// The student's own run, which the tab keeps.
 
-import { exported, isPlayableFile, runScript } from "./backend.js";
+import { Mistake, runScript } from "./backend.js";
 import { Run } from "./run.js";
+import { keep, kept } from "./tab_storage.js";
 
 /** @import { Player } from "./player.js" */
+/** @import { RunData } from "./run.js" */
 
 /**
  * @typedef {object} Saved
@@ -12,65 +14,74 @@ import { Run } from "./run.js";
  * @property {string | null} run its script, if the student has taken over
  * @property {number | null} leftAt
  * @property {number} at
+ * @property {number} hints
+ * @property {boolean} isComparing
  * @property {boolean} isInExercise
  */
-
-// In a playable file, the fragment can hold a script. Otherwise it holds only the token.
-const KEY = `learn${location.search}${isPlayableFile ? location.hash : ""}`;
-
-/** @returns {Storage | null} null in a sandboxed frame, such as one on a course page */
-function storage() {
-  try {
-    return sessionStorage;
-  } catch {
-    return null;
-  }
-}
 
 /**
  * @param {Player} player
  * @param {boolean} isFromEditor
  */
-export function save({ lesson, run, comparing, leftAt, at, isInExercise }, isFromEditor) {
+export function save(player, isFromEditor) {
+  const { lesson, comparing, leftAt, at, hints, isInExercise } = player;
   const hasMoved = leftAt < Infinity;
   /** @type {Saved} */
   const saved = {
     lesson: isFromEditor ? lesson.script() : null,
-    run: hasMoved ? (comparing?.ruleOff ?? run).script() : null,
+    run: hasMoved ? player.script() : null,
     leftAt: hasMoved ? leftAt : null,
     at,
+    hints,
+    isComparing: comparing !== null,
     isInExercise,
   };
-  if (!exported) storage()?.setItem(KEY, JSON.stringify(saved));
+  keep("moves", saved);
 }
 
-/** @returns {Saved | null} what the page had before it was reloaded */
+/** @returns {Saved | null} what the page had when the student left it */
 export function load() {
+  /** @type {Saved | null} */
+  const saved = kept("moves");
   const [navigation] = performance.getEntriesByType("navigation");
-  const type = navigation instanceof PerformanceNavigationTiming ? navigation.type : "";
-  if (exported || type !== "reload") return null;
-  return JSON.parse(storage()?.getItem(KEY) ?? "null");
+  const isNew = navigation instanceof PerformanceNavigationTiming && navigation.type === "navigate";
+  // A link asks for its own lesson from the beginning, unless the student has made moves there.
+  return isNew && (saved?.lesson || !saved?.run) ? null : saved;
 }
 
-/** @param {Saved | null} saved */
-export const savedLesson = (saved) => (saved?.lesson ? runScript(saved.lesson) : null);
+/**
+ * Runs a saved script. Another version of the program may refuse it, and the lesson opens anyway.
+ * @param {string | null | undefined} script
+ * @returns {Promise<RunData | null>}
+ */
+export async function rerun(script) {
+  if (!script) return null;
+  return runScript(script).catch((error) => {
+    if (error instanceof Mistake) return null;
+    throw error;
+  });
+}
 
 /**
  * Repeats the saved moves, unless the lesson's file has changed before them.
  * @param {Player} player
  * @param {Saved} saved
+ * @param {RunData | null} moves the result of the saved run
  */
-export async function restore(player, { run, leftAt, at, isInExercise }) {
-  if (run !== null && leftAt !== null) {
-    const { frames, comparison } = await runScript(run);
-    const shared = frames.slice(0, leftAt + 1);
-    const { data } = player.lesson;
-    if (shared.some(({ command }, step) => command !== data.frames[step]?.command)) return;
-    const own = frames.slice(leftAt + 1);
-    const all = [...data.frames.slice(0, leftAt + 1), ...own];
-    player.run = new Run({ title: data.title, frames: all, conclusion: [], comparison });
+export function restore(player, { leftAt, at, hints, isComparing, isInExercise }, moves) {
+  if (leftAt !== null) {
+    const { title, frames } = player.lesson.data;
+    const shared = moves?.frames.slice(0, leftAt + 1);
+    if (!moves || shared?.some(({ command }, step) => command !== frames[step]?.command)) return;
+    const all = [...frames.slice(0, leftAt + 1), ...moves.frames.slice(leftAt + 1)];
+    player.run = new Run({ title, frames: all, conclusion: [], comparison: moves.comparison });
     player.leftAt = leftAt;
+  } else if (at > player.run.last || isComparing) {
+    // The student has opened the solution of a challenge.
+    player.run = player.lesson;
   }
-  player.isInExercise = isInExercise;
+  Object.assign(player, { hints, isInExercise });
+  const { comparison } = player.run.data;
+  if (isComparing && comparison) player.compare(comparison);
   player.seek(at);
 }

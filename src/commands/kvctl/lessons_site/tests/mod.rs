@@ -179,6 +179,7 @@ fn a_chapter_has_its_prose_and_its_code() {
     for (name, _) in CHAPTERS {
         let page = chapter::page(CHAPTERS, name).unwrap();
         assert!(!page.contains("//!"), "the prose of {name} is shown as code");
+        assert!(page.contains(".</h1>"), "the title of {name} takes more than one line");
     }
     let page = chapter::page(CHAPTERS, "state").unwrap();
     for part in ["<h1>Raft basics", "<h2>Rule</h2>", "<table>", "Option&lt;NodeId&gt;"] {
