@@ -51,7 +51,7 @@ pub(super) async fn record_changes(supervisor: Rc<Supervisor>) {
         let status = supervisor.status();
         let current = Headline::of(&status.health);
         if current == previous && current != recorded && cluster.check_up().is_ok() {
-            let diagnosis = Diagnosis::of(&status);
+            let diagnosis = Diagnosis::of(&status).without_causes();
             let mut detail = status.health.health.to_string();
             if !diagnosis.is_healthy() {
                 detail += &format!("; {diagnosis}");

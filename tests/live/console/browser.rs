@@ -120,6 +120,32 @@ impl Browser {
         }
     }
 
+    /// Loads another page by `command`, and waits until that page has replaced this one.
+    pub fn leave(&mut self, command: &str, parameters: Value) {
+        self.evaluate("window.isOld = true");
+        self.command(command, parameters);
+        self.until("!window.isOld && document.readyState === 'complete'");
+    }
+
+    pub fn reload(&mut self) {
+        self.leave("Page.reload", json!({}));
+    }
+
+    /// Makes the requests for these patterns fail.
+    pub fn block(&mut self, urls: &[&str]) {
+        self.command("Network.enable", json!({}));
+        self.command("Network.setBlockedURLs", json!({ "urls": urls }));
+    }
+
+    /// Returns true if the top left corner of an element is on the screen, and nothing covers it.
+    pub fn shows(&mut self, selector: &str) -> bool {
+        self.evaluate(&format!(
+            "(() => {{ const element = document.querySelector({selector:?}); \
+             const {{ x, y }} = element.getBoundingClientRect(); \
+             return element.contains(document.elementFromPoint(x + 8, y + 8)); }})()"
+        )) == true
+    }
+
     /// Opens the target of a link. After a click, the next command could still reach the old page.
     pub fn follow(&mut self, selector: &str) {
         let url = self.evaluate(&format!("document.querySelector({selector:?}).href"));

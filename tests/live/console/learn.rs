@@ -10,9 +10,9 @@ use crate::support::{Background, Home, wait_until};
 
 /// A running `kvctl learn`.
 pub struct Lessons {
-    process: Background,
+    pub process: Background,
     home: Home,
-    url: String,
+    pub url: String,
 }
 
 impl Lessons {
@@ -61,13 +61,27 @@ pub fn wait_for(page: &mut Browser, id: &str, part: &str) {
 }
 
 /// Clicks the button for a line of a script, and waits for the new step.
-fn make_move(page: &mut Browser, line: &str) {
+pub fn make_move(page: &mut Browser, line: &str) {
     let before = text(page, "position");
     if let [_, node] = line.split(' ').collect::<Vec<_>>()[..] {
         page.click(&format!("#node-{node}"));
     }
     page.click(&format!("button[title='{line}']"));
     page.until(&format!("document.getElementById('position').textContent !== {before}"));
+}
+
+/// Opens the challenge `two-leaders` from the list, and solves it in seven moves.
+pub fn solve(page: &mut Browser) {
+    page.follow("#challenges a[href*=two-leaders]");
+    wait_for(page, "position", "step 1 of 1");
+    for line in ["campaign 2", "deliver 2 3 nth=1", "restart 3", "campaign 1"] {
+        make_move(page, line);
+    }
+    for link in ["1 3", "3 1", "3 2"] {
+        assert_eq!(text(page, "verdict"), "");
+        make_move(page, &format!("deliver {link} nth=1"));
+    }
+    wait_for(page, "verdict", "Solved");
 }
 
 #[test]
@@ -181,17 +195,8 @@ fn an_exercise_stays_with_its_moves_until_it_is_closed() {
 fn a_challenge_is_solved_by_clicks_and_fails_with_the_rule_on() {
     let lessons = Lessons::start(&[]);
     let page = &mut lessons.open();
-    page.follow("#challenges a[href*=two-leaders]");
-    wait_for(page, "position", "step 1 of 1");
     // These are not the moves of the built-in solution.
-    for line in ["campaign 2", "deliver 2 3 nth=1", "restart 3", "campaign 1"] {
-        make_move(page, line);
-    }
-    for link in ["1 3", "3 1", "3 2"] {
-        assert_eq!(text(page, "verdict"), "");
-        make_move(page, &format!("deliver {link} nth=1"));
-    }
-    wait_for(page, "verdict", "Solved");
+    solve(page);
     wait_for(page, "properties", "✗ Election Safety");
     page.click("#compare");
     wait_for(page, "verdict", "The rule helps here, and no property breaks.");

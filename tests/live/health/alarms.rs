@@ -43,7 +43,8 @@ fn assert_alarm_is_shown(cluster: &TestCluster, alarm: &str) {
     }
     cluster.fails(5, "verify --duration 1s", &name);
     Console::of(cluster).stream().until("the console names no alarm", |it| {
-        it.state["health"] == headline && it.state["problems"].to_string().contains(&name)
+        it.state["headline"]["severity"] == "not-ready"
+            && it.state["problems"].to_string().contains(&name)
     });
     // If the event falls into an election, it names that problem before the alarm.
     let is_event =

@@ -10,6 +10,7 @@
 //! room, and the server closes a connection that makes no progress.
 
 use std::cell::Cell;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -55,9 +56,9 @@ struct StateUpdate {
     /// Unix time in milliseconds.
     now: u64,
     cluster: ClusterStatus,
-    /// Health in the words of `kvctl cluster status`.
-    health: String,
     headline: Headline,
+    /// Kinds of the nodes' problems, in the order of the headline.
+    troubles: Vec<&'static str>,
     /// Problems that the picture of the nodes does not show.
     problems: Vec<String>,
     consensus: Algorithm,
@@ -196,7 +197,7 @@ fn state(supervisor: &dyn Backend) -> StateUpdate {
     let Diagnosis { headline, details: problems, .. } = Diagnosis::of(&cluster);
     let faults = faults.into_iter().map(LabelledFault::from).collect();
     let ended = ended.into_iter().map(WithText::from).collect();
-    let health = cluster.health.to_string();
+    let troubles = BTreeSet::from_iter(headline.troubles().values().flatten().copied());
     // A client of the etcd API can add voters that the supervisor does not run.
     let voters = cluster.nodes.iter().filter_map(|node| Some(node.report.as_ref()?.voters.len()));
     let most = voters.fold(cluster.nodes.len(), usize::max);
@@ -207,8 +208,8 @@ fn state(supervisor: &dyn Backend) -> StateUpdate {
     StateUpdate {
         now,
         cluster,
-        health,
         headline,
+        troubles: troubles.into_iter().map(Into::into).collect(),
         problems,
         consensus,
         foreign_engine,

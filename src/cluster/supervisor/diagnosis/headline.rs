@@ -106,6 +106,11 @@ impl Headline {
         self.severity != Health::NotReady.as_str()
     }
 
+    /// Returns true if no node has a problem, and writes succeed.
+    pub fn is_all_well(&self) -> bool {
+        self.writes == CONTINUE && self.troubles.values().all(Option::is_none)
+    }
+
     /// Returns each node with its problem. Unlike the text, this names a node that only lacks the
     /// leader which the whole cluster lacks.
     pub fn troubles(&self) -> &BTreeMap<NodeId, Option<Trouble>> {

@@ -95,16 +95,33 @@ impl Diagnosis {
 
     /// Returns true if there is neither a problem nor a fault.
     pub fn is_healthy(&self) -> bool {
-        self.health.health == Health::Ready && self.lines().len() == 1
+        self.health.health == Health::Ready && self.facts().is_empty()
     }
 
+    /// Returns the headline, and then the other facts.
+    pub fn all_lines(&self) -> Vec<String> {
+        [vec![self.headline.to_string()], self.facts()].concat()
+    }
+
+    /// Returns the lines for a warning or an error, which must not begin with "all is well".
     pub fn lines(&self) -> Vec<String> {
+        let facts = self.facts();
+        if self.headline.is_all_well() && !facts.is_empty() { facts } else { self.all_lines() }
+    }
+
+    fn facts(&self) -> Vec<String> {
         let room = Vec::from_iter(self.nearly_full.map(|size| {
             let used = short_size(size.bytes);
             let quota = short_size(size.quota_bytes);
             format!("the store has used {used} of its quota of {quota} ({}%)", size.percent())
         }));
-        [&[self.headline.to_string()][..], &self.details, &room, &self.causes].concat()
+        [&self.details[..], &room, &self.causes].concat()
+    }
+
+    /// Leaves out the injected faults, for a caller that reports them separately.
+    #[must_use]
+    pub fn without_causes(self) -> Diagnosis {
+        Diagnosis { causes: Vec::new(), ..self }
     }
 
     /// Leaves out the room in the quota, for a caller that reports it separately.
@@ -180,7 +197,7 @@ impl Diagnosis {
         Some(if self.can_replace_members {
             recovery
         } else {
-            by_hand().with_runbook("quorum-loss")
+            by_hand().with_runbook("byzantine-cluster")
         })
     }
 
@@ -199,7 +216,8 @@ impl Diagnosis {
             Advice::by_hand(put_back)
         };
         Some(advice.with_runbook(match store {
-            Store::Kvraft => "lost-files",
+            Store::Kvraft if self.can_replace_members => "lost-files",
+            Store::Kvraft => "byzantine-cluster",
             Store::LocalEtcd(_) | Store::ForeignEtcd(_) => "etcd-disasters",
         }))
     }

@@ -89,7 +89,7 @@ pub fn print(global: &Global, status: &ClusterStatus) -> Result<(), Failure> {
             let diagnosis = Diagnosis::of(status);
             let remedy = global.cluster().remedy(&diagnosis);
             output::json(&ClusterStatusOutput {
-                diagnosis: diagnosis.lines(),
+                diagnosis: diagnosis.all_lines(),
                 remedy: remedy.iter().flat_map(|it| &it.commands).map(Command::to_string).collect(),
                 status,
                 engine,

@@ -18,7 +18,6 @@ use kvraft_cli::common::sparkline;
 use kvraft_cli::common::units::timestamp;
 use kvraft_cli::output::wrap::{restore_spaces, unbreakable};
 use kvraft_control::{Event, EventKind, Health, Throughput};
-use kvraft_supervisor::diagnosis::Diagnosis;
 use kvraft_text::unix_millis;
 use kvraft_types::NodeId;
 
@@ -132,18 +131,17 @@ fn header(frame: &mut Frame<'_>, area: Rect, view: &ViewState, problems: Vec<Lin
 fn diagnosis_lines(view: &ViewState, width: u16) -> Vec<Line<'static>> {
     let faults = fault_lines(view, width);
     let trouble = view.trouble.as_ref().filter(|_| view.unreachable_for().is_none());
-    let Some((Diagnosis { headline, details, .. }, remedy)) = trouble else { return faults };
-    let color = if headline.accepts_writes() { Color::Yellow } else { Color::Red };
-    let text = [&[headline.to_string()][..], details].concat().join("; ");
+    let Some((diagnosis, remedy)) = trouble else { return faults };
+    let color = if diagnosis.headline.accepts_writes() { Color::Yellow } else { Color::Red };
+    let symptoms = diagnosis.clone().without_causes();
+    let mut lines = Vec::new();
+    if !symptoms.is_healthy() {
+        lines = wrap(&symptoms.to_string(), width, MAX_PROBLEM_LINES, style(color));
+    }
     let commands = Vec::from_iter(remedy.commands.iter().map(|it| unbreakable(&it.to_string())));
     let next = format!("next: {}: {}", remedy.text, commands.join("; "));
     let next = next.trim_end_matches(": ");
-    [
-        wrap(&text, width, MAX_PROBLEM_LINES, style(color)),
-        faults,
-        wrap(next, width, MAX_PROBLEM_LINES, style(Color::Cyan)),
-    ]
-    .concat()
+    [lines, faults, wrap(next, width, MAX_PROBLEM_LINES, style(Color::Cyan))].concat()
 }
 
 /// Breaks `text` into at most `max_lines` lines, and marks the place at which it is cut.

@@ -41,6 +41,7 @@ export class Actions {
     this.duration = null;
     this.view = null;
     this.newestFault = 0;
+    this.running = new Set();
     this.menu.addEventListener("keydown", (event) => this.key(event));
     document.addEventListener("pointerdown", (event) => {
       if (!this.menu.hidden && !this.menu.contains(event.target)) this.close();
@@ -54,9 +55,14 @@ export class Actions {
 
   // Reports the faults that ended since the previous state, whether they expired or any client
   // healed them.
-  take({ ended, faults }) {
-    // A receipt beside a later fault would seem to say that this one is healed.
-    if (faults.some(({ id }) => id > this.newestFault)) setHidden(byId("receipt"), true);
+  take({ ended, faults, cluster }) {
+    // A receipt beside a later fault, or a node that has stopped since, would seem to say that this
+    // one is healed.
+    const isNew = faults.some(({ id }) => id > this.newestFault) ||
+      cluster.nodes.some(({ node, state }) => state !== "running" && this.running.has(node));
+    if (isNew) setHidden(byId("receipt"), true);
+    const running = cluster.nodes.filter(({ state }) => state === "running");
+    this.running = new Set(running.map(({ node }) => node));
     this.newestFault = Math.max(this.newestFault, ...faults.map(({ id }) => id));
     const known = this.ended;
     this.ended = new Set(ended.map(({ id }) => id));
@@ -95,7 +101,7 @@ export class Actions {
     const isolate = { kind: "isolate", nodes: [String(id)] };
     const faults = this.view.faults.filter((fault) => concernsNode(fault, id));
     return [
-      title(`node ${id}`, node.leads ? "Without this leader, the others elect a new one." : ""),
+      title(`node ${id}`, remarkOn(node)),
       ...acts,
       this.item("Write or read", "a key", { "data-use": "key" }, () => this.useKey(id)),
       title("Inject a fault"),
@@ -207,6 +213,11 @@ export class Actions {
     else if (await confirmOverride(words)) return this.ask(path, { ...order, yes: true });
     return null;
   }
+}
+
+function remarkOn({ client, leads }) {
+  if (client?.state === "failing") return `Its clients fail: ${client.reason}`;
+  return leads ? "Without this leader, the others elect a new one." : "";
 }
 
 function failure(status) {

@@ -57,8 +57,27 @@ export const EVENTS = {
     "The leader transferred leadership: it told another node to start an election at once."],
 };
 
+// The chapter and the rule that explain each kind of problem in the diagnosis.
+const quorumText = ({ nodes }) => `${quorumOf(nodes.length)} of ${nodes.length} nodes`;
+const absent = ["Safety", (view) => `A write needs ${quorumText(view)}, and waits for no others.`];
+const slow = ["Durability", (view) =>
+  `A write waits until ${quorumText(view)} have it on disk, so slow disks or links delay it.`];
+const RULES = {
+  "cut-off": ["Safety", (view) =>
+    `A node that reaches fewer than ${quorumText(view)} can neither commit a write nor confirm a ` +
+    "read."],
+  "cut-off-from-leader": ["Replication", () => "Each write and each read needs the leader."],
+  down: absent,
+  paused: absent,
+  silent: absent,
+  "disk-full": ["Durability", (view) =>
+    `A write is acknowledged only when ${quorumText(view)} have it on disk.`],
+  stalled: slow,
+  slow,
+};
+
 // Ongoing conditions, most important first. Each returns `null` if it does not apply.
-const STATE_CAPTIONS = [
+const ELECTION_CAPTIONS = [
   ["Election", ({ leader, nodes }) => {
     if (leader !== null) return null;
     const majority = quorumOf(nodes.length);
@@ -72,6 +91,10 @@ const STATE_CAPTIONS = [
         "nothing, and steps down when it does not hear from a majority."
       : null;
   }],
+];
+
+// Conditions for which the diagnosis has no rule.
+const OTHER_CAPTIONS = [
   ["Election", ({ nodes }) => {
     const stands = nodes.find((node) => node.role.endsWith("candidate"));
     return stands
@@ -86,12 +109,6 @@ const STATE_CAPTIONS = [
         "them as fast as they are acknowledged."
       : null;
   }],
-  ["Safety", ({ faults, leader }) => {
-    const cut = faults.some((fault) => fault.policy?.cut && fault.links?.length > 0);
-    return cut
-      ? `Some nodes are cut off from each other. Node ${leader} still reaches a majority.`
-      : null;
-  }],
   ["Safety", ({ faults }) =>
     faults.some((fault) => fault.policy?.delay_millis > 0)
       ? "Messages are slow. A write waits for the fastest majority, not for the slowest node."
@@ -100,12 +117,6 @@ const STATE_CAPTIONS = [
     faults.some((fault) => fault.policy?.loss > 0)
       ? "Messages are being lost. The leader resends unacknowledged entries."
       : null],
-  ["Safety", ({ nodes }) => {
-    const away = nodes.filter((node) => node.unknown).map((node) => node.id);
-    if (away.length === 0) return null;
-    const who = away.length === 1 ? `Node ${away[0]} is` : `Nodes ${away.join(", ")} are`;
-    return `${who} not responding. The others form a majority and continue.`;
-  }],
   ["Replication", ({ leader }) =>
     `Node ${leader} sends every entry to all others, and commits it when a majority has it on ` +
     "disk."],
@@ -129,6 +140,16 @@ function byzantineCaption({ nodes, faults }) {
 // Returns the caption and chapter of the first condition that applies.
 export function stateCaption(view) {
   if (view.byzantine) return { chapter: null, words: byzantineCaption(view) };
-  const said = STATE_CAPTIONS.map(([chapter, words]) => ({ chapter, words: words(view) }));
+  const rules = view.troubles.map((trouble) => RULES[trouble]).filter(Boolean);
+  // In slow motion, the student follows each phase of an election.
+  const first = view.slow ? [...ELECTION_CAPTIONS, ...rules] : [...rules, ...ELECTION_CAPTIONS];
+  const said = [...first, ...OTHER_CAPTIONS]
+    .map(([chapter, words]) => ({ chapter, words: words(view) }));
   return said.find(({ words }) => words !== null);
+}
+
+// Returns the first line of `kvctl status` as a sentence, unless the cluster is healthy.
+export function diagnosisCaption({ headline, troubles }) {
+  if (troubles.length === 0 && headline.severity === "ready") return "";
+  return `${headline.nodes[0].toUpperCase()}${headline.nodes.slice(1)}; ${headline.writes}. `;
 }

@@ -5,7 +5,7 @@ import { Charts } from "./charts.js";
 import { DataPanel } from "./data.js";
 import { byId, clock, setHidden, setText } from "./dom.js";
 import { Rates, isSlow, phaseOf, viewOf } from "./model.js";
-import { follow, takeToken, throughput } from "./net.js";
+import { follow, hasNewToken, isConnected, takeToken, throughput } from "./net.js";
 import { Panels } from "./panels.js";
 import { setQuorums } from "./quorum.js";
 import { Ring } from "./ring.js";
@@ -151,8 +151,17 @@ function lock() {
 function begin() {
   byId("starting")?.remove();
   startTheme();
-  if (!takeToken()) return lock();
-  const page = new Page();
+  const page = takeToken() ? new Page() : null;
+  // A browser loads nothing for an address that differs only in its token.
+  addEventListener("hashchange", () => {
+    if (!hasNewToken()) return;
+    takeToken();
+    page?.data.keepFields();
+    location.reload();
+  });
+  if (!page) return lock();
+  // While the supervisor is away, the next page may come from another program on its port.
+  addEventListener("beforeunload", () => isConnected() && page.data.keepFields());
   listenToKeys(page);
   follow({
     history: (events) => page.history(events),

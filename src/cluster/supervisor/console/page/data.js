@@ -22,6 +22,9 @@ const MOST_BYTES = 16 * 1024;
 // A browser opens only six connections to a server. The stream and the faults need some of them.
 const MOST_WAITING = 3;
 
+// The fields that survive a reload. A password is never stored.
+const KEPT_FIELDS = ["data-key", "data-value"];
+
 /** @param {string} id */
 const field = (id) => /** @type {HTMLInputElement} */ (byId(id));
 
@@ -37,6 +40,10 @@ export class DataPanel {
      * @type {{user: string, password: string, token?: string} | null}
      */
     this.login = null;
+    for (const id of KEPT_FIELDS) {
+      field(id).value = sessionStorage.getItem(id) ?? field(id).value;
+      sessionStorage.removeItem(id);
+    }
     byId("data-write")?.addEventListener("click", () => this.send("write"));
     byId("data-read")?.addEventListener("click", () => this.send("read"));
     byId("data-stale")?.addEventListener("click", () => this.send("stale read"));
@@ -46,6 +53,10 @@ export class DataPanel {
       const user = field("data-user").value;
       this.login = user === "" ? null : { user, password: field("data-password").value };
     });
+  }
+
+  keepFields() {
+    for (const id of KEPT_FIELDS) sessionStorage.setItem(id, field(id).value);
   }
 
   /**

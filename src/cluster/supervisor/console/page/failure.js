@@ -1,6 +1,6 @@
 // @ts-check
-// The notice that the page's script has failed. Without it, the page would keep showing a healthy
-// cluster that may be long gone.
+// The notice that the page's script has failed. Without it, the lessons would stay blank, and the
+// console would keep showing a healthy cluster that may be long gone.
 //
 // This is a classic script without imports, so that it runs before the modules, and also when one
 // of them cannot be loaded or parsed.

@@ -110,7 +110,8 @@ export class Links {
 
   looksAt(key) {
     if (!this.seen) return false;
-    return this.seen.link === key || this.ends.get(key).includes(this.seen.node);
+    // On a phone, the focus stays on a node after its menu, and all its labels would cover the ring.
+    return this.seen.link === key || (!this.narrow && this.ends.get(key).includes(this.seen.node));
   }
 
   // Records the node or link that is hovered or focused, or `null` for neither.

@@ -39,6 +39,7 @@ export function viewOf(state, now, offline, clients) {
     engine: state.foreign_engine ?? null,
     cluster,
     headline: state.headline,
+    troubles: state.troubles,
     problems: offline ? [] : state.problems,
     nodes,
     faults: withClientFaults(state),

@@ -15,10 +15,16 @@ let verified = false;
 // The supervisor's own port at the first proof. Behind a tunnel it differs from the page's port.
 let serverPort = null;
 
+export const isConnected = () => verified;
+
+const givenToken = () => new URLSearchParams(location.hash.slice(1)).get("token");
+
+export const hasNewToken = () => Boolean(givenToken());
+
 // Takes the token out of the URL, so that neither a bookmark nor a shared screen shows it.
 // Returns it, or `null` if there is none.
 export function takeToken() {
-  const given = new URLSearchParams(location.hash.slice(1)).get("token");
+  const given = givenToken();
   if (given) {
     sessionStorage.setItem(KEPT_AS, given);
     history.replaceState(null, "", location.pathname + location.search);

@@ -1,7 +1,7 @@
 // Text panels around the ring: the leader, each node's view, the injected faults, and a caption
 // that explains what is happening.
 
-import { EVENTS, chapterLabel, setChapter, stateCaption } from "./captions.js";
+import { EVENTS, chapterLabel, diagnosisCaption, setChapter, stateCaption } from "./captions.js";
 import { Keyed, byId, clock, count, make, setAttribute, setClass, setHidden, setText, span }
   from "./dom.js";
 import { phaseOf } from "./model.js";
@@ -29,7 +29,7 @@ export class Panels {
     this.faults(view);
     setText(byId("scale"), `the newest ${count(view.scale.high - view.scale.low)} entries`);
     const { words, chapter } = this.explained(view);
-    setText(this.caption.words, words);
+    setText(this.caption.words, (view.offline ? "" : diagnosisCaption(view)) + words);
     setChapter(this.caption.chapter, chapter);
   }
 
@@ -94,8 +94,9 @@ export class Panels {
       return { words: "The state is unknown: the supervisor does not answer.", chapter: null };
     }
     const news = this.news && view.now - this.news.time_millis < NEWS ? this.news : null;
-    // The captions of events explain Raft.
-    if (!news || view.slow || view.byzantine) return stateCaption(view);
+    // The captions of events explain Raft, and assume that it makes progress.
+    const isStuck = view.headline.severity === "not-ready" && view.leader !== null;
+    if (!news || view.slow || view.byzantine || isStuck) return stateCaption(view);
     const [chapter, words] = EVENTS[news.kind];
     return { words: words(news, view), chapter };
   }
