@@ -38,13 +38,7 @@ Examples:
   kvctl bench
   kvctl bench --op put --clients 1 --duration 5s
   kvctl bench --op mixed --clients 64 --value-size 4KiB --keys 100000
-  kvctl bench --op stale-get -o json
-
-JSON fields: schema_version, op, clients, connections, value_bytes, keys, seconds, operations,
-ops_per_second, errors, first_error, latency_seconds: p50 p90 p99 p999 max mean; gap_seconds (time
-between consecutive responses, across all clients): p99 p999 max; cluster: name, nodes, running,
-durability, transport, build (null if unknown); build and profile (of kvctl: full, quick or debug);
-clean_up (the command that deletes the benchmark's keys)")]
+  kvctl bench --op stale-get -o json")]
 pub struct Bench {
     /// Operation that the clients repeat; `mixed` is half puts, half gets
     #[arg(long, value_enum, default_value_t = Op::Put)]

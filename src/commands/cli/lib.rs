@@ -4,7 +4,7 @@
 //! arguments and its [needs](common::job), calls the library and prints the result. It reaches its
 //! cluster through a [handle](kvraft_handle), which hides the kind of that cluster. This crate
 //! decides only what users and scripts see. That is a contract: the output formats in [`output`],
-//! the exit codes in [`failure`] and the fields documented in the help of each command.
+//! the exit codes in [`failure`] and the fields in `schema/json.md`.
 
 pub mod bench;
 pub mod chaos;

@@ -11,11 +11,12 @@ use std::{env, fs, io};
 const RUNBOOKS: &str = "manual/pages/runbooks";
 const DOCS: &str = "manual/pages/docs";
 const SCENARIOS: &str = "manual/pages/scenarios";
+const JSON: &str = "manual/pages/json.md";
 const ALERTS: &str = "manual/pages/alerts.yml";
 const MODULES: &str = "lessons_site/page";
 
 fn main() -> Result<(), Box<dyn Error>> {
-    for input in [RUNBOOKS, DOCS, SCENARIOS, ALERTS, MODULES] {
+    for input in [RUNBOOKS, DOCS, SCENARIOS, JSON, ALERTS, MODULES] {
         println!("cargo:rerun-if-changed={input}");
     }
     let rules = fs::read_to_string(ALERTS)?;
@@ -29,6 +30,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     }
     let format = Path::new(SCENARIOS).join("README.md");
     pages.push(page("scenarios", "Docs", &format, "ops/scenarios/README.md", &[])?);
+    pages.push(page("json", "Docs", Path::new(JSON), "schema/json.md", &[])?);
     let mut scenarios = Vec::new();
     for prefix in ["", "byzantine/", "etcd/"] {
         for file in files_in(&format!("{SCENARIOS}/{prefix}"), "toml")? {

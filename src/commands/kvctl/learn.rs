@@ -34,10 +34,7 @@ Examples:
   kvctl learn my-lesson.txt                 a run that you saved or wrote
   kvctl learn --list
 
-With --text, the exit code is 4 if a line without `expect-break` breaks a safety property.
-
-JSON fields: schema_version, url; with --list: lessons (name, kind, title, question); with --export:
-path, bytes, steps; with --text: title, steps (command, note, sentences, violations), conclusion")]
+With --text, the exit code is 4 if a line without `expect-break` breaks a safety property.")]
 pub struct Learn {
     /// Name of a lesson, a challenge or a test script of the core, or the path of a script
     lesson: Option<PathBuf>,

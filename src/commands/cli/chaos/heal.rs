@@ -18,11 +18,7 @@ Examples:
   kvctl chaos heal
   kvctl chaos heal 3 4
 
-The summary of the cluster's activity is based on the nodes' last reports, which may be 250 ms old.
-
-JSON fields: schema_version, healed (each: id, what, lasted_millis, at_begin and at_end: term,
-leader, commit_index, starts), unheard (running nodes that did not answer: their fault ends when
-they do), resumed (nodes that had been paused)")]
+The summary is based on the nodes' last reports, which may be 250 ms old.")]
 pub struct Heal {
     /// IDs of the faults, as shown by `chaos status` [default: all]
     #[arg(value_name = "ID", value_parser = parse_id)]

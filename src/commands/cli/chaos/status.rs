@@ -18,13 +18,7 @@ use kvraft_supervisor::diagnosis::unlisted_faults;
 #[command(after_help = "\
 Examples:
   kvctl chaos status
-  kvctl chaos status -o json | jq '.faults[].id'
-
-JSON fields: schema_version, faults (each: id, wish, links, policy, nodes, flap, since_millis,
-until_millis, by, at_begin); clients (by name: connections, calls, writes; served and failed: calls
-by their latency in microseconds; held: above 0 while bytes wait behind a cut); client_faults,
-including recently ended ones (each: id, spec, nodes, flap, since_millis, until_millis,
-ended_millis, by, at_begin, fired, note)")]
+  kvctl chaos status -o json | jq '.faults[].id'")]
 pub struct Status {}
 
 /// JSON output of the command.

@@ -19,9 +19,7 @@ Examples:
   kvctl chaos wait 7 --fired 3 --timeout 1m
 
 Exit codes: 0 the fault has fired; 3 it has not fired in time; 4 it has ended without firing, or no
-client has this fault.
-
-JSON fields: schema_version, client_faults (as in `kvctl chaos status`)")]
+client has this fault.")]
 pub struct Wait {
     /// ID of the fault
     #[arg(value_name = "ID", value_parser = super::heal::parse_id)]

@@ -22,18 +22,15 @@ const INDENT: usize = 4;
 
 /// Show and change the settings of a cluster
 ///
-/// Without a subcommand, this shows each setting with its value, its default and its meaning.
-/// Without a cluster, it shows the settings that a new one would get.
+/// Without a subcommand, this lists the settings, the changed ones first. Without a cluster, it
+/// lists the settings that a new one would get.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
   kvctl config
-  kvctl config storage                  only the keys that contain this word
+  kvctl config storage                  the keys that contain this word, with their meanings
   kvctl config set storage.quota=8GiB
-  kvctl cluster up --set quota=8GiB     the same for a new cluster
-
-JSON fields: schema_version, settings: key, value, default (both null if there is none), meaning,
-pending (true if the value is not in effect yet)")]
+  kvctl cluster up --set quota=8GiB     the same for a new cluster")]
 pub struct Config {
     /// Part of the keys to show
     #[arg(value_name = "WORD")]
@@ -47,9 +44,7 @@ enum Action {
     /// Print the value of one setting
     #[command(after_help = "\
 Examples:
-  kvctl config get storage.quota
-
-JSON fields: same as `kvctl config`")]
+  kvctl config get storage.quota")]
     Get {
         /// Setting, with or without its section
         key: String,
@@ -62,9 +57,7 @@ JSON fields: same as `kvctl config`")]
 Examples:
   kvctl config set storage.quota=8GiB history=1h
   kvctl config set node.3.election_timeout_max_millis=2s      for one node
-  kvctl config set clients.limits.users.alice.watches=10      for one user
-
-JSON fields: schema_version, settings (as in `kvctl config`), needs_restart")]
+  kvctl config set clients.limits.users.alice.watches=10      for one user")]
     Set {
         /// Setting, with or without its section, and its new value
         #[arg(required = true, value_name = "KEY=VALUE")]
@@ -73,9 +66,7 @@ JSON fields: schema_version, settings (as in `kvctl config`), needs_restart")]
     /// Give settings their defaults again
     #[command(after_help = "\
 Examples:
-  kvctl config unset storage.quota
-
-JSON fields: same as `kvctl config set`")]
+  kvctl config unset storage.quota")]
     Unset {
         /// Setting, with or without its section
         #[arg(required = true, value_name = "KEY")]
@@ -97,12 +88,18 @@ struct Row {
     default: Value,
     meaning: &'static str,
     pending: bool,
+    #[serde(skip)]
+    is_changed: bool,
 }
 
 impl Row {
     fn new(Current { key, setting, value }: Current, pending: &[Pending]) -> Row {
         let pending = pending.iter().any(|setting| setting.key == key);
-        Row { key, value, default: setting.default_value(), meaning: setting.meaning, pending }
+        let default = setting.default_value();
+        // Every cluster has a name, an id and a number of nodes.
+        let is_changed =
+            value != default && !(default.is_null() && setting.change == Change::Never);
+        Row { key, value, default, meaning: setting.meaning, pending, is_changed }
     }
 
     fn of(all: &[Current], edit: &Edit, pending: &[Pending]) -> Row {
@@ -187,7 +184,7 @@ async fn warn_about_pending(global: &Global, word: &str) -> Vec<Pending> {
 async fn list(global: &Global, word: &str) -> Result<(), Failure> {
     let all = read(global)?.into_iter().filter(|current| current.key.contains(word));
     let pending = warn_about_pending(global, word).await;
-    let rows = Vec::from_iter(all.map(|current| Row::new(current, &pending)));
+    let mut rows = Vec::from_iter(all.map(|current| Row::new(current, &pending)));
     if rows.is_empty() {
         return Err(Failure::usage(format!("no key of a setting contains `{word}`"))
             .suggest("list the settings", global.command("config")));
@@ -196,11 +193,13 @@ async fn list(global: &Global, word: &str) -> Result<(), Failure> {
         Format::Json => output::json(&ConfigOutput { settings: rows, needs_restart: None }),
         Format::Name => rows.iter().try_for_each(|row| output::verbatim(&row.key)),
         Format::Table => {
-            let bold = anstyle::Style::new().bold();
+            rows.sort_by_key(|row| !row.is_changed && !row.pending);
             let entry = |row: &Row| {
-                let headline = output::escaped(row.headline());
+                let style = anstyle::Style::new();
+                let style = if row.is_changed { style.bold() } else { style };
+                let headline = format!("{style}{}{style:#}", output::escaped(row.headline()));
                 let meaning = output::wrapped(&format!("{:INDENT$}{}", "", row.meaning), INDENT);
-                format!("{bold}{headline}{bold:#}\n{meaning}")
+                if word.is_empty() { headline } else { format!("{headline}\n{meaning}") }
             };
             output::page(&Vec::from_iter(rows.iter().map(entry)).join("\n"))
         }

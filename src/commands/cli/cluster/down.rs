@@ -20,11 +20,7 @@ use kvraft_supervisor::launch::{self, LaunchError, ShutdownReport};
 #[command(after_help = "\
 Examples:
   kvctl cluster down
-  kvctl cluster down --purge            also remove all its data
-
-JSON fields: schema_version, stopped: node, how; processes, sockets, ports, locks (leftovers; these
-lists should be empty), purged, kept (directories that were emptied but not removed: mount points
-and targets of symbolic links)")]
+  kvctl cluster down --purge            also remove all its data")]
 pub struct Down {
     /// Remove the cluster with all its data
     #[arg(long)]

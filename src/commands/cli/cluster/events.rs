@@ -26,12 +26,7 @@ Examples:
   kvctl cluster events
   kvctl cluster events -f               follow new events
   kvctl cluster events --since 14:05 --until 14:20
-  kvctl cluster events -n 5 -o json
-
-JSON fields: schema_version, events: sequence, time_millis (Unix time), node (null: the cluster),
-kind, detail, fault (for fault-began and fault-ended, as in 'kvctl chaos status -o json'; a drill's
-hidden faults are revealed when it ends); with -f, one event per line with the same fields and
-schema_version")]
+  kvctl cluster events -n 5 -o json")]
 pub struct Events {
     /// Continue with new events until Ctrl-C
     #[arg(short, long)]

@@ -26,9 +26,7 @@ use kvraft_text::advice::{Advice, Command, Kvctl};
 #[command(after_help = "\
 Examples:
   kvctl cluster fork twin
-  kvctl --name twin node kill leader    affects only the copy
-
-JSON fields: schema_version, name, directory, messages (in flight), started")]
+  kvctl --name twin node kill leader    affects only the copy")]
 pub struct Fork {
     /// Name of the new cluster
     #[arg(value_name = "NEW")]

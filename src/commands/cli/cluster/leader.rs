@@ -33,10 +33,7 @@ pub enum Leader {
 Examples:
   kvctl leader transfer
   kvctl leader transfer 3 --timeout 2s
-  kvctl leader transfer -o json | jq .took_millis
-
-JSON fields: schema_version, from, to, term (the new leader's), took_millis (from the request until
-the new leader reported its leadership; the time without a leader was shorter)")]
+  kvctl leader transfer -o json | jq .took_millis")]
 pub struct Transfer {
     /// Node or region to lead; for etcd also a name or hexadecimal ID [default: a fast voter that
     /// is up to date]

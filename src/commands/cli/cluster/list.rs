@@ -20,10 +20,7 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 #[command(after_help = "\
 Examples:
   kvctl cluster list
-  for name in $(kvctl cluster list -o name); do kvctl --name $name cluster down; done
-
-JSON fields: schema_version, clusters: name, state (running, down, unresponsive: its supervisor does
-not answer, unreadable), nodes, running, leader, transport, directory (null if unknown)")]
+  for name in $(kvctl cluster list -o name); do kvctl --name $name cluster down; done")]
 pub struct List {}
 
 /// JSON output of the command.

@@ -46,9 +46,7 @@ Examples:
   kvctl member add
   kvctl member add --learner            without a vote, until `member promote`
   kvctl member add --id 6               finish adding node 6
-  kvctl member add --endpoints etcd1 --learner --peer-url http://etcd4:2380
-
-JSON fields: schema_version, action, node, role, seconds")]
+  kvctl member add --endpoints etcd1 --learner --peer-url http://etcd4:2380")]
 pub struct Add {
     /// Add the node as a learner, which receives the log but has no vote
     #[arg(long)]
@@ -71,9 +69,7 @@ pub struct Add {
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
-  kvctl member promote 6
-
-JSON fields: schema_version, action, node, role, seconds")]
+  kvctl member promote 6")]
 pub struct Promote {
     /// Learner to promote; for etcd also its name or hexadecimal ID
     #[arg(value_name = "ID")]
@@ -94,9 +90,7 @@ Examples:
   kvctl member remove leader
   kvctl member remove 2 --purge         also remove its data
   kvctl member remove 6                 works even if it never finished joining
-  kvctl member remove 8e9e05c52164694d --endpoints etcd1
-
-JSON fields: schema_version, action, node, role (null), seconds")]
+  kvctl member remove 8e9e05c52164694d --endpoints etcd1")]
 pub struct Remove {
     /// Node to remove; for etcd also its name or hexadecimal ID
     #[arg(value_name = "ID|leader")]

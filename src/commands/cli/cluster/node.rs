@@ -26,9 +26,7 @@ Examples:
   kvctl node resume 3
 
 Nodes are named as for kvctl chaos: by ID or region, or leader, follower, followers, majority,
-minority, all. The commands kill, pause and resume skip the nodes of a group that are down.
-
-JSON fields: schema_version, action, nodes (IDs of the affected nodes)")]
+minority, all. The commands kill, pause and resume skip the nodes of a group that are down.")]
 pub enum Node {
     /// Start a node that is stopped or has crashed too often
     #[command(after_help = "Examples:\n  kvctl node start 2")]

@@ -64,13 +64,7 @@ Examples:
   kvctl cluster recover --from 1,2
   kvctl cluster recover --from 1,2 --keep-voters --yes
   kvctl cluster up                      afterwards; then `kvctl member add` for each replacement
-  kvctl cluster recover --data /var/lib/kvraft/data
-
-JSON fields: schema_version, survivors: node, term, last_index, last_term, committed (at least),
-goes (first and last entry that this node has and the chosen one lacks), problem; chosen,
-voters_before, missing, voters_after, retired, term, index (the missing nodes' entries from this
-index on are lost), acknowledged_may_be_lost, unused (if intact entries follow a lost one): file,
-first, last; done, backup (null: dry run); for etcd also added (the new nodes), commands")]
+  kvctl cluster recover --data /var/lib/kvraft/data")]
 pub struct Recover {
     /// Survivors: nodes that still have data, even if it is damaged
     #[arg(long, required_unless_present = "data", value_delimiter = ',', value_name = "IDS",

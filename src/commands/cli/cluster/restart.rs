@@ -35,9 +35,7 @@ const READY_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
-  kvctl cluster restart
-
-JSON fields: schema_version, restarted (ids, in this order), seconds")]
+  kvctl cluster restart")]
 pub struct Restart {
     /// Time limit for each node to become ready again
     #[arg(long, default_value = "30s", value_name = "TIME", value_parser = parse_positive_duration)]

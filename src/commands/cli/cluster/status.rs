@@ -36,30 +36,7 @@ Examples:
   kvctl cluster status
   kvctl cluster status -o json | jq '.nodes[] | {node, state}'
   kvctl cluster status -o name          the ids of the nodes
-  kvctl cluster status --endpoints h1   one node names the others
-
-JSON fields: schema_version, name, cluster, directory, transport, durability, supervisor_pid,
-http_address, leader, term, ready (writes are accepted, and every node that should run is ready),
-health (ready, degraded: served by a majority, not-ready: a put fails), problems: kind (no-leader,
-no-quorum, alarm-corrupt, alarm-nospace, states-differ, disk-full, stalled, node-not-ready), nodes,
-detail; members: node, role (voter, learner, incoming, outgoing), absence (null, or why the member
-does not count: down, paused, silent, starting, repairing, disk-full, stalled, behind, lying);
-diagnosis (lines of text), remedy (commands);
-grown_timeouts: node, min_millis, max_millis, configured_min_millis, round_trip_millis,
-sync_millis, max_latency_millis; foreground, since_millis, build, faults (active injected faults),
-slow, tls, consensus (raft, or bft: the leader is then the next proposer, and the term the view),
-convicted (nodes that have provably lied), hosts (with --endpoints: peer address by node; addresses
-that are unknown then have the port 0, and paths are temporary),
-retired: node, since_millis, purged; nodes: node, state, pid, since_millis, restarts,
-last_exit, client, peer, control, http, grpc, log, adopted, next_start_millis, problem, standing
-(member, joining, leaving), progress, report (the node's latest report: role, term, voted_for,
-leader, first_index, last_index, durable_index, commit_index, applied_index, revision, keys,
-state_hash, uptime_millis, log_bytes, segments, disk_full, ready, peers, voters, learners, outgoing,
-snapshot_index, snapshot_bytes, transfer_target, durability, build, faults, faults_version,
-last_member, snapshots_installed, links: peer, connected, sent_messages, sent_bytes, deliveries,
-delivery_micros, dropped, faulted, under_way; served: reads, writes, failed, commits,
-commit_micros), report_millis; engine (kvraft, etcd); pending_settings (keys); network (with
-regions): regions, round_trips, nodes, clients. For an etcd, see `kvctl help docs real-etcd`")]
+  kvctl cluster status --endpoints h1   one node names the others")]
 pub struct Status {}
 
 pub fn job(command: Status) -> Job {

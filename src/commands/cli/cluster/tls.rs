@@ -34,9 +34,7 @@ const UNFINISHED: &str = ".switch-unfinished";
 Examples:
   kvctl cluster tls require
   kvctl cluster tls prefer             clients may still connect without TLS
-  kvctl cluster tls off
-
-JSON fields: schema_version, from, mode")]
+  kvctl cluster tls off")]
 pub struct Tls {
     /// Mode to switch to
     #[arg(value_name = "off|allow|prefer|require")]

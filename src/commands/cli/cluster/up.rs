@@ -49,9 +49,7 @@ Examples:
   kvctl cluster up --slow 20x           slow motion: watch it with `kvctl console`
   kvctl cluster up --client-port 2379   node 1 on etcd's default port, node 2 on 2380, …
   kvctl cluster up --set quota=8GiB     see `kvctl config`
-  kvctl cluster up --foreground         stop it with Ctrl-C
-
-JSON fields: same as `kvctl cluster status`")]
+  kvctl cluster up --foreground         stop it with Ctrl-C")]
 pub struct Up {
     /// Number of nodes (for a new cluster; default: 5)
     #[arg(short, long, value_name = "N",

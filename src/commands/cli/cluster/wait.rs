@@ -26,9 +26,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 Examples:
   kvctl cluster wait                    until every node that should run is ready
   kvctl cluster wait --leader --timeout 2s
-  kvctl cluster wait --can-stop h2 --endpoints h1,h2,h3
-
-JSON fields: same as `kvctl cluster status`")]
+  kvctl cluster wait --can-stop h2 --endpoints h1,h2,h3")]
 pub struct Wait {
     /// Wait until writes are accepted and every node that should run is ready (this is the default)
     #[arg(long)]

@@ -25,10 +25,7 @@ use kvraft_types::Revision;
 Examples:
   kvctl cas lock alice --expect-absent
   kvctl cas counter 42 --expect 41
-  kvctl cas config - --expect-revision 17 < config.json
-
-JSON fields: schema_version, key (or key_b64), swapped, revision (of the store), found (null, or
-key, value, create_revision, mod_revision, version of the current key)")]
+  kvctl cas config - --expect-revision 17 < config.json")]
 #[command(group = clap::ArgGroup::new("expectation").required(true))]
 pub struct Cas {
     /// Key to set

@@ -28,10 +28,7 @@ Examples:
   kvctl del a b c
   kvctl del users/ --prefix                 all keys with this prefix, atomically
   kvctl del a --range m                     from a up to, but excluding, m
-  kvctl scan tmp/ -o name | xargs -d '\\n' kvctl del
-
-JSON fields: schema_version, deleted (how many existed), keys: key (or key_b64), existed, revision;
-for a range: schema_version, deleted, revision")]
+  kvctl scan tmp/ -o name | xargs -d '\\n' kvctl del")]
 pub struct Del {
     /// Keys to delete, one after the other
     #[arg(required = true, value_name = "KEY")]

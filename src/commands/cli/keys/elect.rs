@@ -26,11 +26,7 @@ use kvraft_handle::key_value;
 #[command(after_help = "\
 Examples:
   kvctl elect scheduler \"$HOSTNAME\"
-  kvctl elect scheduler --listen
-
-JSON fields, once elected: schema_version, key (or key_b64), fencing_token (increases with each
-leader), lease; with --listen, one leader per line: schema_version, key (or key_b64), value (or
-value_b64), create_revision, mod_revision, version, lease")]
+  kvctl elect scheduler --listen")]
 pub struct Elect {
     /// Name of the election
     #[arg(value_name = "NAME")]

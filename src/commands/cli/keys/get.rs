@@ -34,12 +34,7 @@ Examples:
   kvctl get users/ --prefix --count-only
   kvctl get photo --raw > photo.jpg         exactly the value's bytes
   kvctl get greeting --stale --node 3       node 3's own view, possibly old
-  kvctl get greeting -o json
-
-JSON fields: schema_version, key (or key_b64), value (or value_b64), create_revision, mod_revision,
-version, lease (omitted if there is none), revision (of the store), stale, node; for a list:
-schema_version, items (with those fields), revision (of the store, at the first page), count (keys
-in the range), more (true if --limit cut off further keys)")]
+  kvctl get greeting -o json")]
 pub struct Get {
     #[command(flatten)]
     pub selection: KeyRangeArgs,

@@ -42,9 +42,7 @@ const GRACE: Duration = Duration::from_secs(2);
 Examples:
   kvctl lock deploy -- ./deploy.sh
   kvctl lock nightly --ttl 60s -- sh -c 'backup --token $KVRAFT_FENCING_TOKEN'
-  kvctl lock deploy                         hold it until Ctrl-C
-
-JSON fields (without a command): schema_version, key (or key_b64), fencing_token, lease")]
+  kvctl lock deploy                         hold it until Ctrl-C")]
 pub struct Lock {
     /// Name of the lock
     #[arg(value_name = "NAME")]

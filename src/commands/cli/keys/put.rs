@@ -34,10 +34,7 @@ Examples:
   kvctl put node/7 --ignore-value --lease 694d77aa9e38260f
   kvctl put greeting hi --prev-kv           also print the previous value
   kvctl put greeting hi --node 1            only through node 1, which may be cut off
-  kvctl put greeting hello -o json
-
-JSON fields: schema_version, key (or key_b64), revision, existed; with --prev-kv also prev (null, or
-key, value, create_revision, mod_revision, version, lease of the previous version)")]
+  kvctl put greeting hello -o json")]
 pub struct Put {
     /// Key to set
     pub key: OsString,

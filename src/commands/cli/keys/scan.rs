@@ -27,11 +27,7 @@ Examples:
   kvctl scan users/ --limit 10
   kvctl scan --start a --end b --keys-only
   kvctl scan users/ --count-only
-  kvctl scan users/ -o json | jq '.items[].key'
-
-JSON fields: schema_version, items: key (or key_b64), value (or value_b64; not with --keys-only),
-create_revision, mod_revision, version; then revision (of the store, as listed), count (keys in the
-range), more (true if --limit cut off further keys)")]
+  kvctl scan users/ -o json | jq '.items[].key'")]
 pub struct Scan {
     /// Prefix of the keys to list
     #[arg(conflicts_with_all = ["start", "end"])]

@@ -26,12 +26,7 @@ Examples:
   kvctl watch greeting
   kvctl watch users/ --prefix --prev-kv
   kvctl watch a m --rev 17                  from a up to m, from revision 17 on
-  kvctl watch a --from-key -o json | jq -r 'select(.type == \"delete\").key'
-
-JSON fields, one event per line: schema_version, type (put, delete, progress), revision, key (or
-key_b64); for a put: value (or value_b64), create_revision, mod_revision, version, lease (omitted if
-there is none); with --prev-kv: prev (null, or the same fields for the previous version). A progress
-line has only its revision: everything up to it was printed")]
+  kvctl watch a --from-key -o json | jq -r 'select(.type == \"delete\").key'")]
 pub struct Watch {
     #[command(flatten)]
     pub selection: KeyRangeArgs,

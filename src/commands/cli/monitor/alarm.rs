@@ -26,9 +26,7 @@ pub enum Alarm {
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
-  kvctl alarm list
-
-JSON fields: schema_version, alarms: node, alarm (nospace, corrupt)")]
+  kvctl alarm list")]
 pub struct List {
     #[command(flatten)]
     pub reach: EtcdConnectOptions,
@@ -41,9 +39,7 @@ pub struct List {
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
-  kvctl alarm disarm
-
-JSON fields: schema_version, alarms (those that were cleared): node, alarm")]
+  kvctl alarm disarm")]
 pub struct Disarm {
     #[command(flatten)]
     pub confirmation: Confirmation,

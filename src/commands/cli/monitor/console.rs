@@ -24,9 +24,7 @@ use kvraft_supervisor::console::Token;
 Examples:
   kvctl console
   kvctl console --no-open                   print the address only
-  kvctl console --ssh h1,h2,h3              for a cluster on other machines, until Ctrl-C
-
-JSON fields: schema_version, url")]
+  kvctl console --ssh h1,h2,h3              for a cluster on other machines, until Ctrl-C")]
 pub struct Console {
     /// Print the address without opening a browser
     #[arg(long)]

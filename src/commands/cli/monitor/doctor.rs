@@ -31,11 +31,7 @@ Examples:
   kvctl doctor -o json | jq '.checks[] | select(.verdict != \"ok\")'
   kvctl doctor --endpoints etcd1        any etcd or kvraft; one member is enough
   kvctl doctor --endpoints etcd1 --cacert ca.crt --user root -o name
-  kvctl doctor --ssh h1,h2,h3           a standalone cluster and its hosts
-
-JSON fields: schema_version, checks: name, verdict (ok, warn, fail), finding, advice (null if ok),
-commands (those of the advice, each as a line for a shell), host (only for the checks of another
-host)")]
+  kvctl doctor --ssh h1,h2,h3           a standalone cluster and its hosts")]
 pub struct Doctor {}
 
 pub fn job(global: &Global, command: Doctor) -> Job {

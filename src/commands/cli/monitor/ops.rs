@@ -52,9 +52,7 @@ pub enum Ops {
 Examples:
   kvctl ops up
   kvctl ops up --windows short             alerts within seconds, for a drill
-  kvctl ops up --prometheus /opt/prometheus/prometheus --no-grafana
-
-JSON fields: same as `kvctl ops status`")]
+  kvctl ops up --prometheus /opt/prometheus/prometheus --no-grafana")]
 pub struct Up {
     /// Prometheus program [default: `prometheus` on the PATH]
     #[arg(long, value_name = "PROGRAM", env = "PROMETHEUS", hide_env_values = true)]
@@ -75,21 +73,14 @@ pub struct Up {
 #[command(after_help = "\
 Examples:
   kvctl ops status
-  kvctl ops status -o json | jq -r '.alerts[].name'
-
-JSON fields: schema_version, windows, dashboards (a directory), side_cars: name, state, address,
-pid, restarts, problem, log; problems (what Prometheus has not loaded), alerts (firing): name, node,
-severity, summary, runbook, since_millis (all but the name may be null); grafana_container (null if
-kvctl runs Grafana): command, compose_file, address")]
+  kvctl ops status -o json | jq -r '.alerts[].name'")]
 pub struct Status {}
 
 /// Stop the programs beside the cluster; their data is kept in the cluster's directory
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
-  kvctl ops down
-
-JSON fields: schema_version, windows, dashboards, side_cars (none), grafana_container (null)")]
+  kvctl ops down")]
 pub struct Down {}
 
 /// JSON output of the command.

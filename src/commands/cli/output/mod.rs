@@ -2,8 +2,9 @@
 //!
 //! Results go to standard output. Progress, hints and errors go to standard error, so that a pipe
 //! carries only results. `-o json` prints one JSON document per command with `"schema_version": 1`
-//! (`logs -f`, `watch` and `export` print one per line). Its fields are documented in the command's
-//! help; fields are added but not removed. `-o name` prints bare names, one per line, for shells.
+//! (`logs -f`, `watch` and `export` print one per line). Its fields are documented in
+//! `schema/json.md`; fields are added but not removed. `-o name` prints bare names, one per
+//! line, for shells.
 //! A terminal gets every line broken between its words, unless that is printed [verbatim].
 //! Colours appear only on a terminal and follow `NO_COLOR` and `CLICOLOR_FORCE`.
 
@@ -39,7 +40,7 @@ pub enum Format {
     /// Text for people.
     #[default]
     Table,
-    /// JSON with documented, stable fields.
+    /// JSON, with the stable fields that `kvctl help json` lists.
     Json,
     /// Bare names, one per line, for shells.
     Name,

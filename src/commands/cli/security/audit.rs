@@ -31,10 +31,7 @@ Examples:
   kvctl audit --denied --since 1h
   kvctl audit --user alice -n 1000
   kvctl audit --admin -o json               who changed users, roles and members
-  kvctl audit --data /var/lib/kvraft/data   on each host of a standalone cluster
-
-JSON fields, one line each: schema_version, time, node, user, api (grpc, json, native, control),
-from, action, targets, index (of the log), allowed (null: not decided), error")]
+  kvctl audit --data /var/lib/kvraft/data   on each host of a standalone cluster")]
 pub struct Audit {
     /// Show only requests that were denied
     #[arg(long, conflicts_with = "admin")]

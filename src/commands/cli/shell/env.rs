@@ -37,9 +37,7 @@ Examples:
   kvctl env --client worker    also for kvctl itself, until you apply a plain `kvctl env`
   kvctl env --user svc         with TLS, the certificate of `kvctl certs issue svc`
   kvctl env -o name            only the addresses, one per line
-  kvctl env -o json
-
-JSON fields: schema_version, variables: name, value")]
+  kvctl env -o json")]
 pub struct Env {
     /// Print endpoints that belong to this client, so that `kvctl chaos client` can single it out
     #[arg(long, value_name = "NAME", value_parser = check_client_name)]

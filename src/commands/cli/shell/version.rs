@@ -12,9 +12,7 @@ use kvraft_host::observe::build_info;
 #[command(after_help = "\
 Examples:
   kvctl version
-  kvctl version -o name                     only the number
-
-JSON fields: schema_version, version, build (full, quick or debug), commit")]
+  kvctl version -o name                     only the number")]
 pub struct Version {}
 
 /// JSON output of the command.

@@ -28,9 +28,7 @@ const REMOVAL_TIMEOUT: Duration = Duration::from_mins(10);
 #[command(after_help = "\
 Examples:
   kvctl compact                             discard all history
-  kvctl compact 1000                        discard history before revision 1000
-
-JSON fields: schema_version, compacted (up to this revision), revision (of the store)")]
+  kvctl compact 1000                        discard history before revision 1000")]
 pub struct Compact {
     /// First revision to keep [default: the newest]
     #[arg(value_name = "REV")]

@@ -44,9 +44,7 @@ const BUSY_TIMEOUT: Duration = Duration::from_secs(30);
 Examples:
   kvctl defrag
   kvctl defrag --endpoints etcd1 --cluster    every member, and not only etcd1
-  kvctl defrag --timeout 60s -o json
-
-JSON fields: schema_version, endpoints: endpoint, seconds, error (null: done)")]
+  kvctl defrag --timeout 60s -o json")]
 pub struct Defrag {
     #[command(flatten)]
     pub confirmation: Confirmation,

@@ -78,12 +78,7 @@ Examples:
   kvctl import data.jsonl --prefix copy/ --rate 300
   kvctl import data.jsonl --on-error skip
   etcdctl get --prefix app/ -w json | kvctl import -
-  consul kv export app/ | kvctl import -
-
-JSON fields: schema_version, loaded, unknown (records that may have been written), skipped (bad
-lines), omitted (repeated keys, and --leased skip), lines, bytes, seconds, complete, leases
-(granted); in a JSON object or list and in a dump, a line is one record. With --dry-run, loaded
-counts what would be loaded, and records has the first ones")]
+  consul kv export app/ | kvctl import -")]
 pub struct Import {
     /// File to load; `-` reads standard input
     pub file: PathBuf,

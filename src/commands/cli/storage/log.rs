@@ -52,13 +52,7 @@ Examples:
   kvctl log inspect /backup/nodes/3/log -o json
   kvctl log inspect 3 --ssh h1,h2,h3             on the host of a standalone node
 
-Nothing is changed, and no lock is taken. Exit code 4 if something is damaged.
-
-JSON fields: schema_version, directory, node, cluster, first_index, last_index, snapshot_index,
-snapshot_term, unfinished_bytes (at the end of the log, from a crash or a write in progress),
-refused (why a node would refuse to start from this log), segments: file, sequence, version,
-first_index, length, end, groups, entries; snapshots: file, index, term, bytes, damage; damage:
-index, term, file, offset; records: file, offset, kind, term, index, bytes")]
+Nothing is changed, and no lock is taken. Exit code 4 if something is damaged.")]
 pub struct Inspect {
     /// ID of a node, or a directory: that of a node or of its log. With --ssh or --exec: an ID, or
     /// one of the hosts, which also works while all nodes are down
@@ -84,7 +78,7 @@ Examples:
   for n in 1 2 3; do kvctl log verify $n || echo \"node $n is damaged\"; done
   kvctl log verify h3 --ssh h1,h2,h3             on the host of a standalone node
 
-Exit code 4 if something is damaged. JSON fields: same as `kvctl log inspect`")]
+Exit code 4 if something is damaged.")]
 pub struct Verify {
     /// ID of a node, or a directory: that of a node or of its log. With --ssh or --exec: an ID, or
     /// one of the hosts, which also works while all nodes are down

@@ -50,12 +50,7 @@ Examples:
   kvctl chaos drill --exercise lost-disk --yes     on etcd: kvctl help runbook etcd-disasters
 
 Exit codes: 0 repaired without data loss; 4 not repaired in time, or acknowledged writes were lost;
-5 the history could not be checked.
-
-JSON fields: schema_version, exercise, what, fault, lesson, noticed_seconds, mended_seconds (null:
-not in time), deeds: time_millis, node, what, helped; needless, seed, acknowledged_writes,
-refused_writes, unknown_writes, longest_gap: seconds, began_seconds; verdict (valid, violation,
-unknown), violated_keys, history, report")]
+5 the history could not be checked.")]
 pub struct DrillCommand {
     /// Time within which the failure begins
     #[arg(long, default_value = "30s", value_name = "TIME",

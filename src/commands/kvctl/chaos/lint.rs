@@ -26,10 +26,7 @@ Examples:
   kvctl chaos lint ops/scenarios/half-dead-leader.toml
   kvctl chaos lint ops/scenarios/*.toml -o json
 
-Exit codes: 0 all scenarios are valid, 2 at least one is invalid.
-
-JSON fields: schema_version, files (each: file, name, simulated: whether the simulator runs all of
-it; mistakes: line, column, what, help)")]
+Exit codes: 0 all scenarios are valid, 2 at least one is invalid.")]
 pub struct Lint {
     /// Scenario files to check
     #[arg(required = true, value_name = "FILE")]

@@ -79,15 +79,8 @@ Exit codes: 0 valid, 4 violation, 5 unknown (out of time or steps, no operation 
 no write that took effect), 2 the history is malformed, of another model, or too large (over 10
 million operations, or a fifth of the available memory).
 
-JSON fields: schema_version, verdict (valid, violation, unknown), operations: f, ok, fail, mismatch,
-info; keys, keys_valid, keys_violated, keys_unknown, seconds, unknown: key, why (steps, stopped);
-violations: key (or keys that were checked together), property (linearizability, durability,
-revisions, transactions, leases, locks, watches), story, why, part: process, f, line (of its call),
-ended_line; properties: name, status (held, violated, unknown, not-tested), evidence, detail
-
 With --evidence, the exit code is 0 if the evidence convicts a node, 4 if it does not hold, 5
-without the public keys, and 2 if a file is malformed. JSON fields: schema_version, verdict
-(convicted, invalid), cluster, node, public_key, keys_from, why")]
+without the public keys, and 2 if a file is malformed.")]
 pub struct Check {
     /// History to check; `-` reads standard input
     #[arg(value_name = "HISTORY")]

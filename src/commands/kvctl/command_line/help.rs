@@ -52,7 +52,7 @@ const GLOBAL_OPTIONS: &str =
 
 const TOPICS: &str = "\
 `kvctl COMMAND --help` explains a command. `kvctl help` also takes these topics:
-commands, options, exit-codes, docs. For an incident: `kvctl help runbooks`.";
+commands, options, exit-codes, json, docs. For incidents: `kvctl help runbooks`.";
 
 const EXIT_CODES: &str = "\
 Exit codes:

@@ -29,6 +29,10 @@ impl Line {
             names.extend(option.get_long().map(|long| format!("--{long}")));
             names.extend(option.get_short().map(|short| format!("-{short}")));
         }
+        // Without a certificate, the `--key` of an import means a column.
+        if own.first().is_some_and(|word| word == "import") && !own.contains(&"--cert".into()) {
+            names.retain(|name| name != "--key");
+        }
         let is_global = |name: &str| names.iter().any(|it| it == name);
 
         let mut line = Line { words: Vec::new(), global: Vec::new(), rest: rest.to_vec() };

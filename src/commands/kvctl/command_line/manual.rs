@@ -21,10 +21,7 @@ Examples:
   kvctl help runbooks
   kvctl help runbook quorum-loss
   kvctl help runbook KvraftNoLeader
-  kvctl help docs tls
-
-JSON fields: schema_version, name, subject, group (null for a runbook), path, alerts, command, text;
-of a list: pages, without their text"
+  kvctl help docs tls"
 )]
 pub struct Help {
     #[command(flatten)]

@@ -12,7 +12,8 @@ pub enum Treatment {
     /// The new line runs. Scripts may then depend on the synonym, so it stays for good. The row
     /// must not lead to a command that deletes or breaks something, unless the user has named it.
     Accept,
-    /// The error names the new line.
+    /// The error names the new line. Users paste it, so it must not break or delete their cluster
+    /// either, unless they have asked for that.
     Suggest,
     /// The old line is a valid command with another meaning. It runs, and names the new line if it
     /// fails.
@@ -68,7 +69,7 @@ pub const SYNONYMS: &[Synonym] = &[
     Synonym(Suggest, "kill <noun> ..", "<noun> kill .."),
     Synonym(Suggest, "pause <noun> ..", "<noun> pause .."),
     Synonym(Suggest, "rollout restart ..", "cluster restart"),
-    Synonym(Suggest, "apply|create -f <file> ..", "chaos run <file> .."),
+    Synonym(Suggest, "apply|create -f <file> ..", "chaos run <file> --up .."),
     Synonym(Suggest, "<nouns>", "<nouns> list"),
     Synonym(Suggest, "<nouns> ..", "<nouns> .."),
 
@@ -83,9 +84,9 @@ pub const SYNONYMS: &[Synonym] = &[
     Synonym(Suggest, "stop|shutdown|halt ..", "cluster down .."),
     Synonym(Suggest, "restart ..", "cluster restart .."),
     Synonym(Suggest, "wait ..", "cluster wait .."),
-    Synonym(Suggest, "run <file> ..", "chaos run <file> .."),
+    Synonym(Suggest, "run <file> ..", "chaos run <file> --up .."),
     Synonym(Suggest, "run ..", "cluster run .."),
-    Synonym(Suggest, "destroy|purge|clean|teardown ..", "cluster down --purge .."),
+    Synonym(Suggest, "destroy|purge|teardown ..", "cluster down --purge .."),
     Synonym(Suggest, "cluster start|create|add|new|init ..", "cluster up .."),
     Synonym(Suggest, "cluster stop|shutdown|halt ..", "cluster down .."),
     Synonym(Suggest, "cluster delete|del|remove|rm|destroy|purge ..", "cluster down --purge .."),
@@ -219,6 +220,10 @@ pub const SYNONYMS: &[Synonym] = &[
     Synonym(Suggest, "lock <name> <program> ..", "lock <name> -- <program> .."),
     Synonym(Suggest, "elect .. -l ..", "elect .. --listen .."),
     Synonym(Suggest, "load ..", "import .."),
+    Synonym(Suggest, "import .. --key <key> .. --value <value> ..",
+                     "import .. --key-column <key> .. --value-column <value> .."),
+    Synonym(Suggest, "import .. --value <value> .. --key <key> ..",
+                     "import .. --value-column <value> .. --key-column <key> .."),
     Synonym(Suggest, "dump ..", "export .."),
     Synonym(Suggest, "export <file> ..", "export --file <file> .."),
 
@@ -282,7 +287,7 @@ pub const SYNONYMS: &[Synonym] = &[
     Synonym(Mention, "check perf", "bench"),
     Synonym(Suggest, "check perf ..", "bench"),
     Synonym(Suggest, "benchmark|perf ..", "bench .."),
-    Synonym(Suggest, "jepsen|report", "verify"),
+    Synonym(Suggest, "jepsen|report", "verify --up"),
     Synonym(Suggest, "test ..", "chaos test .."),
     Synonym(Suggest, "simulate|simulation ..", "sim .."),
     Synonym(Accept, "verify .. --for <time> ..", "verify .. --duration <time> .."),

@@ -41,6 +41,7 @@ pub static GROUPS: &[Group] = &[
         title: "Reference",
         names: &[
             "commands",
+            "json",
             "settings",
             "faults",
             "scenarios",

@@ -35,14 +35,7 @@ The node may be running; its recording is not changed. TIME is a time of day (it
 before the recording ends), a timestamp like 2026-11-23T23:31:08.123Z (both in UTC, as `kvctl
 cluster events` prints them), or an offset from the end of the recording (-10s).
 
-Exit codes: 0 identical, 4 a step differs, 1 the recording cannot be read, 2 wrong usage.
-
-JSON fields: schema_version, node, cluster, build, files, lives, steps, states (compared), state
-(the last one reached), from_millis, to_millis (Unix time), open (still active, or its node was
-killed), died (null, or the panic with which the core stopped its node), missing: before_millis,
-steps; gaps (periods without steps): from_millis, to_millis, why; not_recorded (of the times that
-were named): at_millis, why; divergence: null, or file, step (within its run), after_millis, why;
-damaged: file, why; skipped: file, why; story: at_millis, says; story_cut (truncated)")]
+Exit codes: 0 identical, 4 a step differs, 1 the recording cannot be read, 2 wrong usage.")]
 pub struct Replay {
     /// ID of a node, or a directory: that of a node or of its recording
     #[arg(value_name = "NODE|DIR")]

@@ -51,15 +51,7 @@ Examples:
   kvctl sim --bugs                     check that each known bug is caught, with no false alarms
 
 Exit codes: 0 nothing broke (with --bug, --bugs: all were caught), 4 a violation (or a missed bug),
-2 the scenario is invalid.
-
-JSON fields: schema_version, seeds, from, nodes: least most; duration_seconds, seconds,
-seeds_per_second, steps, steps_per_second, simulated_seconds, acknowledged_writes, undecided,
-interrupted, coverage (counts by kind of event), violations: seed, nodes, property, section, says,
-how, at_seconds, replay. With --scenario: expectations: line, text, held (number of seeds),
-judged; of one seed: line, text, held (yes, no, unknown), measured. With --bugs or --bug: bugs:
-bug, number, caught, seed, tried, within, property, rule, section, honest (seeds run in the same
-way without the bug), honest_failure: the first of them that failed")]
+2 the scenario is invalid.")]
 pub struct Sim {
     /// Number of seeds to run
     #[arg(long, default_value_t = 1000, value_name = "N",

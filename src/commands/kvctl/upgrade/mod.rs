@@ -39,11 +39,7 @@ Examples:
   kvctl cluster upgrade --etcd-flag=--snapshot-count=100 --nodes 2 --no-load
 
 Exit codes: 0 done; 1 a member did not come back; 4 the clients saw a violation; 5 their history
-could not be checked.
-
-JSON fields: schema_version, upgraded: node, from, to, seconds, command; remaining (nodes),
-versions: node, version; load (null: none ran): acknowledged_writes, refused_writes, unknown_writes,
-longest_gap, verdict, violated_keys, history, report; preconditions: text, violated"
+could not be checked."
 )]
 pub struct Upgrade {
     /// New program

@@ -131,25 +131,7 @@ replicas that differ, two leaders in one term, a convicted honest node, a wrong 
 right, a node that exits without a fault, requests that stop working, and with --up a damaged file
 or an invalid message between nodes that no fault explains); 5 unknown (no acknowledged write, a
 kind of request that keeps failing, out of time or steps, too little room in the quota, no quorum
-because of your own fault, or the cluster is gone).
-
-JSON fields: schema_version, verdict (valid, violation, unknown), interrupted, seed, workload:
-clients, kinds, rate, keys, operations_per_key, timeout_millis, reads, read_percent;
-allowed_faults, cluster: name, nodes, transport, durability, build; versions (of an etcd's members,
-by node), build (of kvctl), began_unix_millis, seconds,
-operations: f, ok, fail, mismatch, info; final_reads, ops_per_second, latency_seconds: p50 p99 max;
-longest_gap (without an acknowledged write): seconds, began_seconds; watches (null without any):
-watches, events, interruptions, compactions, longest_silence_seconds; faults: kind, injected,
-refused (or without effect), silence_seconds, recovery_seconds: median max; leaders: leaderships,
-first_term, last_term, leaderless_seconds, nodes: node, seconds; casualties: leader_changes,
-node_starts, snapshots_installed (a lower bound: an install right before a crash may be missed),
-snapshots_installed_under_watches (on a node with an open watch); expectations and checks: name,
-held (yes, no, unknown), detail; check: as in kvctl check, and known_bug in a violation that matches
-one; known_bugs: name, summary, issue, fixed_in, accepted, note; history: path, lines, xxh3; report,
-check_again, saved_scenario; rare_states: name, reached (how often), needs; reason (null if valid),
-first_violation_seconds; guarantees: name, status (held, violated, unknown), sentence; not_tested
-and not_injected: name, why; exposure: cut_off_reads, power_cuts, during_faults (by property);
-users_faults: what, began_seconds, ended_seconds")]
+because of your own fault, or the cluster is gone).")]
 pub struct Verify {
     /// Time for which clients and faults are active
     #[arg(long, default_value = "60s", value_name = "TIME",

@@ -49,11 +49,7 @@ Examples:
   kvctl cluster logs -f                 follow new lines until Ctrl-C
   kvctl cluster logs -f --level warn    only warnings and errors
   kvctl cluster up --log-format json    log one JSON object per line, for other programs
-  kvctl cluster logs --ssh h1,h2,h3     a standalone cluster
-
-JSON fields, one line each: schema_version, node (null: the supervisor), time, level, line (the
-original text), fields (the parsed fields, if the line was written as JSON), host (only for a
-standalone cluster; node is then null if the host's member is unknown)")]
+  kvctl cluster logs --ssh h1,h2,h3     a standalone cluster")]
 pub struct Logs {
     /// Continue with new lines until Ctrl-C
     #[arg(short, long)]

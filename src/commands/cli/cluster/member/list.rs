@@ -24,13 +24,7 @@ use kvraft_types::{LogIndex, NodeId, Term};
 Examples:
   kvctl member list
   kvctl member list -o json | jq '.members[] | select(.role == \"learner\")'
-  kvctl member list -o name             the ids of the voters and learners
-
-JSON fields: schema_version, leader, term, change_under_way, members: node, role (voter, learner,
-outgoing, none, retired), standing (member, joining, leaving; null: retired), state (of the process;
-null: retired), address, match_index, lag (entries behind the leader; null: unknown), progress,
-retired_since_millis, purged, host (with --endpoints). For an etcd, see
-`kvctl help docs real-etcd`")]
+  kvctl member list -o name             the ids of the voters and learners")]
 pub struct List {}
 
 /// JSON output for a cluster that has a supervisor.

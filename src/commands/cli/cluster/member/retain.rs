@@ -18,9 +18,7 @@ use kvraft_config::{HostPort, PEER_PORT};
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
-  kvctl member retain h1,h2,h3 --endpoints h1
-
-JSON fields: schema_version, removed (ids)")]
+  kvctl member retain h1,h2,h3 --endpoints h1")]
 pub struct Retain {
     /// Hosts to keep, as in the nodes' --peers
     #[arg(required = true, value_delimiter = ',', value_name = "HOST,…",

@@ -18,9 +18,7 @@ use kvraft_types::LeaseId;
 #[command(after_help = "\
 Examples:
   kvctl lease keep-alive 694d77aa9e38260f
-  kvctl lease keep-alive 694d77aa9e38260f --once
-
-JSON fields, one renewal per line: schema_version, id, ttl_seconds (after the renewal)")]
+  kvctl lease keep-alive 694d77aa9e38260f --once")]
 pub struct KeepAlive {
     /// ID of the lease in hexadecimal
     #[arg(value_name = "ID", value_parser = parse_lease)]

@@ -39,10 +39,7 @@ pub enum Lease {
 #[command(after_help = "\
 Examples:
   kvctl lease grant 60s
-  lease=$(kvctl lease grant 60s -o name) && kvctl put node/7 up --lease $lease
-
-JSON fields: schema_version, id (hexadecimal), ttl_seconds (as granted; may be longer than
-requested)")]
+  lease=$(kvctl lease grant 60s -o name) && kvctl put node/7 up --lease $lease")]
 pub struct Grant {
     /// Duration of the lease: `60s`, `2m`, or a number of seconds
     #[arg(value_name = "TIME", value_parser = parse_ttl)]
@@ -58,9 +55,7 @@ pub struct Grant {
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
-  kvctl lease revoke 694d77aa9e38260f
-
-JSON fields: schema_version, id")]
+  kvctl lease revoke 694d77aa9e38260f")]
 pub struct Revoke {
     /// ID of the lease in hexadecimal
     #[arg(value_name = "ID", value_parser = parse_lease)]
@@ -76,10 +71,7 @@ pub struct Revoke {
 #[command(after_help = "\
 Examples:
   kvctl lease ttl 694d77aa9e38260f
-  kvctl lease ttl 694d77aa9e38260f --keys
-
-JSON fields: schema_version, id, ttl_seconds (remaining), granted_seconds, keys (with --keys): key
-(or key_b64)")]
+  kvctl lease ttl 694d77aa9e38260f --keys")]
 pub struct Ttl {
     /// ID of the lease in hexadecimal
     #[arg(value_name = "ID", value_parser = parse_lease)]
@@ -97,9 +89,7 @@ pub struct Ttl {
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
-  kvctl lease list
-
-JSON fields: schema_version, leases (their ids)")]
+  kvctl lease list")]
 pub struct List {
     #[command(flatten)]
     pub reach: EtcdConnectOptions,

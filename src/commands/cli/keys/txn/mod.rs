@@ -55,12 +55,7 @@ The format that both kvctl and etcdctl read, with Go strings:
   put account/alice {\"left\":70}
   put account/bob \"thirty\\tdollars\"
 
-  get account/ --prefix
-
-JSON fields: schema_version, succeeded (the comparisons held), revision (of the store, after the
-transaction), responses, one for each operation that was applied: operation (get, put, del); for a
-get: items, count, more; for a put: prev (null, or the previous version); for a del: deleted, prev
-(a list)")]
+  get account/ --prefix")]
 pub struct Txn {
     /// File with the transaction; `-` or no file reads standard input
     pub file: Option<PathBuf>,

@@ -32,31 +32,23 @@ pub enum Auth {
     #[command(after_help = "\
 Examples:
   kvctl user add root
-  kvctl auth enable
-
-JSON fields: schema_version, enabled")]
+  kvctl auth enable")]
     Enable(Switch),
     /// Allow every request again, and invalidate all tokens
     #[command(after_help = "\
 Examples:
-  kvctl auth disable --user root
-
-JSON fields: schema_version, enabled")]
+  kvctl auth disable --user root")]
     Disable(Switch),
     /// Show if authentication is enabled
     #[command(after_help = "\
 Examples:
   kvctl auth status
-  kvctl auth status --user root -o json
-
-JSON fields: schema_version, enabled, revision (of the users and roles; only for root)")]
+  kvctl auth status --user root -o json")]
     Status(EtcdConnectOptions),
     /// Log in and print a token, for curl and other programs
     #[command(after_help = "\
 Examples:
-  kvctl auth token --user alice             send it in the header `Authorization`
-
-JSON fields: schema_version, token")]
+  kvctl auth token --user alice             send it in the header `Authorization`")]
     Token(EtcdConnectOptions),
 }
 

@@ -26,24 +26,17 @@ pub enum Role {
     /// Add a role without permissions
     #[command(after_help = "\
 Examples:
-  kvctl role add app
-
-JSON fields: schema_version, role")]
+  kvctl role add app")]
     Add(RoleName),
     /// Delete a role, and take it from all users
     #[command(after_help = "\
 Examples:
-  kvctl role delete app
-
-JSON fields: schema_version, role")]
+  kvctl role delete app")]
     Delete(RoleName),
     /// Show the permissions of a role
     #[command(after_help = "\
 Examples:
-  kvctl role get app
-
-JSON fields: schema_version, role, permissions: access (read, write, readwrite), key or key_b64,
-range_end or range_end_b64 (empty: one key; a zero byte: all keys from key on)")]
+  kvctl role get app")]
     Get {
         #[command(flatten)]
         role: RoleName,
@@ -53,9 +46,7 @@ range_end or range_end_b64 (empty: one key; a zero byte: all keys from key on)")
     /// List the roles
     #[command(after_help = "\
 Examples:
-  kvctl role list
-
-JSON fields: schema_version, roles")]
+  kvctl role list")]
     List(EtcdConnectOptions),
     /// Allow a role to read or write a key or a range
     ///
@@ -64,9 +55,7 @@ JSON fields: schema_version, roles")]
 Examples:
   kvctl role grant-permission app read config
   kvctl role grant-permission app readwrite app/ --prefix
-  kvctl role grant-permission backup read a --from-key       all keys from a on
-
-JSON fields: schema_version, role")]
+  kvctl role grant-permission backup read a --from-key       all keys from a on")]
     GrantPermission {
         #[command(flatten)]
         role: RoleName,
@@ -81,9 +70,7 @@ JSON fields: schema_version, role")]
     /// Take a key or a range from a role, exactly as it was granted
     #[command(after_help = "\
 Examples:
-  kvctl role revoke-permission app app/ --prefix
-
-JSON fields: schema_version, role")]
+  kvctl role revoke-permission app app/ --prefix")]
     RevokePermission {
         #[command(flatten)]
         role: RoleName,

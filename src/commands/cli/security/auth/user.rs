@@ -25,9 +25,7 @@ pub enum User {
 Examples:
   kvctl user add alice
   kvctl user add alice < password.txt
-  kvctl user add backup --no-password       then: kvctl certs issue backup
-
-JSON fields: schema_version, user")]
+  kvctl user add backup --no-password       then: kvctl certs issue backup")]
     Add {
         #[command(flatten)]
         user: UserName,
@@ -38,23 +36,17 @@ JSON fields: schema_version, user")]
     /// Delete a user, which invalidates its tokens and ends its watches
     #[command(after_help = "\
 Examples:
-  kvctl user delete alice
-
-JSON fields: schema_version, user")]
+  kvctl user delete alice")]
     Delete(UserName),
     /// Show the roles of a user
     #[command(after_help = "\
 Examples:
-  kvctl user get alice
-
-JSON fields: schema_version, user, roles")]
+  kvctl user get alice")]
     Get(UserName),
     /// List the users
     #[command(after_help = "\
 Examples:
-  kvctl user list
-
-JSON fields: schema_version, users")]
+  kvctl user list")]
     List(EtcdConnectOptions),
     /// Change a user's password, which invalidates its tokens and ends its watches
     ///
@@ -62,23 +54,17 @@ JSON fields: schema_version, users")]
     /// was added with --no-password does not get one.
     #[command(after_help = "\
 Examples:
-  kvctl user passwd alice --user root
-
-JSON fields: schema_version, user")]
+  kvctl user passwd alice --user root")]
     Passwd(UserName),
     /// Give a role to a user
     #[command(after_help = "\
 Examples:
-  kvctl user grant-role alice app
-
-JSON fields: schema_version, user, role")]
+  kvctl user grant-role alice app")]
     GrantRole(UserAndRole),
     /// Take a role from a user, which ends the watches that need it
     #[command(after_help = "\
 Examples:
-  kvctl user revoke-role alice app
-
-JSON fields: schema_version, user, role")]
+  kvctl user revoke-role alice app")]
     RevokeRole(UserAndRole),
 }
 

@@ -71,9 +71,7 @@ fn parse_validity(text: &str) -> Result<Duration, String> {
 #[command(after_help = "\
 Examples:
   kvctl certs init
-  kvctl certs init --signing-cert team-ca.crt --signing-key team-ca.key
-
-JSON fields: same as `kvctl certs list`")]
+  kvctl certs init --signing-cert team-ca.crt --signing-key team-ca.key")]
 pub struct Init {
     #[command(flatten)]
     pub own: OwnCa,
@@ -88,9 +86,7 @@ pub struct Init {
 #[command(after_help = "\
 Examples:
   kvctl certs hosts h1,h2,h3 --dir pki
-  kvctl certs hosts h4,h5 --dir pki --also kv.example.org
-
-JSON fields: same as `kvctl certs list`")]
+  kvctl certs hosts h4,h5 --dir pki --also kv.example.org")]
 pub struct Hosts {
     /// Hosts, as in the nodes' --peers
     #[arg(required = true, value_delimiter = ',', value_name = "HOST,…", value_parser = parse_host)]
@@ -116,9 +112,7 @@ fn parse_host(text: &str) -> Result<HostPort, String> {
 Examples:
   kvctl certs issue alice
   kvctl certs issue nightly-job --valid 12h
-  kvctl certs issue extra --peer 127.0.0.1:2380
-
-JSON fields: same as `kvctl certs list`")]
+  kvctl certs issue extra --peer 127.0.0.1:2380")]
 pub struct Issue {
     /// Name of the holder, which becomes the certificate's common name
     #[arg(value_name = "HOLDER")]
@@ -134,10 +128,7 @@ pub struct Issue {
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
-  kvctl certs list
-
-JSON fields: schema_version, certificates: name, status (authority, valid, replaced, revoked,
-invalid), problem, serial, issuer, expires_millis, peer_names, directory")]
+  kvctl certs list")]
 pub struct List {}
 
 /// Replace keys and certificates, or add a new authority, without a restart
@@ -149,9 +140,7 @@ pub struct List {}
 Examples:
   kvctl certs rotate
   kvctl certs rotate node-2 alice
-  kvctl certs rotate --ca              then: certs rotate, certs revoke --replaced
-
-JSON fields: same as `kvctl certs list`")]
+  kvctl certs rotate --ca              then: certs rotate, certs revoke --replaced")]
 #[command(mut_arg("signing_cert", |it| it.requires("ca")))]
 pub struct Rotate {
     /// Holders of the certificates [default: all that are not revoked]
@@ -173,9 +162,7 @@ pub struct Rotate {
 #[command(after_help = "\
 Examples:
   kvctl certs revoke alice
-  kvctl certs revoke --replaced        after a rotation
-
-JSON fields: same as `kvctl certs list`")]
+  kvctl certs revoke --replaced        after a rotation")]
 pub struct Revoke {
     /// Holder, to revoke all its certificates, or the serial number of one
     #[arg(value_name = "HOLDER|SERIAL", required_unless_present = "replaced")]

@@ -57,12 +57,7 @@ Examples:
   kvctl du /registry/pods/ --depth 1    the pods of each namespace
   kvctl du -sh /registry/               only the total
   kvctl du --endpoints etcd1
-  kvctl du --file backup.snap           with old revisions
-
-JSON fields: schema_version, keys, bytes (of current keys and values), old_bytes (null for a running
-store), writes (puts since the keys were created), stored_bytes (of the whole store, or null),
-quota_bytes, quota_used_bytes (both may be null), omitted (rows beyond --limit), prefixes: key (or
-key_b64), keys, bytes, old_bytes, writes")]
+  kvctl du --file backup.snap           with old revisions")]
 pub struct Du {
     /// Prefix of the keys to count
     #[arg(default_value = "", hide_default_value = true)]

@@ -31,9 +31,7 @@ use kvraft_types::Revision;
 Examples:
   kvctl snapshot save backup.snap
   kvctl snapshot convert backup.snap etcd.db
-  etcdutl snapshot restore etcd.db --data-dir new.etcd
-
-JSON fields: schema_version, file, bytes, revision, keys, leases")]
+  etcdutl snapshot restore etcd.db --data-dir new.etcd")]
 pub struct Convert {
     /// Snapshot written by `snapshot save`
     #[arg(value_name = "FILE")]

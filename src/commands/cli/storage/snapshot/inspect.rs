@@ -25,13 +25,7 @@ use kvraft_supervisor::backup::BackupInfo;
 #[command(after_help = "\
 Examples:
   kvctl snapshot inspect backup.snap
-  kvctl snapshot inspect backup.snap -o json | jq .revision
-
-JSON fields: schema_version, file, modified_millis (null for a pipe), bytes, format_version,
-cluster, index, term, voters, learners, revision, keys, sessions, state_hash, compacted_revision,
-leases, users, roles, auth_enabled, stored_bytes, etcd (null, or: version, term, has_checksum,
-alarms, detached_keys, unsupported). For etcd, format_version, cluster, voters and learners are zero
-or empty.")]
+  kvctl snapshot inspect backup.snap -o json | jq .revision")]
 pub struct Inspect {
     /// Snapshot to inspect
     #[arg(value_name = "FILE")]

@@ -26,9 +26,7 @@ use kvraft_types::NodeId;
 #[command(after_help = "\
 Examples:
   kvctl snapshot now
-  kvctl snapshot now --node 2
-
-JSON fields: schema_version, taken: node, done, message")]
+  kvctl snapshot now --node 2")]
 pub struct Now {
     /// Node that takes the snapshot, or `all`
     #[arg(long, value_name = "ID|all", default_value = "all", value_parser = parse_target)]

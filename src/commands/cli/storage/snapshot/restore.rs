@@ -62,10 +62,7 @@ Examples:
   kvctl snapshot restore etcd.db --name new --quota 8GiB
   kvctl snapshot restore etcd.db --name new --engine etcd
   kvctl snapshot restore etcd.db --name new --engine etcd --defrag
-  kvctl snapshot restore backup.snap --data /var/lib/kvraft/data --host h1
-
-JSON fields: schema_version, file, name, nodes, started, snapshot (as `kvctl snapshot inspect`;
-null: only etcd's tool could read it), commands (of etcd's programs)")]
+  kvctl snapshot restore backup.snap --data /var/lib/kvraft/data --host h1")]
 pub struct Restore {
     /// Snapshot of kvraft or of etcd, or - for standard input
     #[arg(value_name = "FILE")]

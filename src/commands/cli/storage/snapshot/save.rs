@@ -50,10 +50,7 @@ Examples:
   kvctl snapshot save backup.snap --passphrase-file secret.txt
   kvctl snapshot save etcd.db --endpoints etcd1     an etcd, in its own format
   kvctl snapshot save survivor.snap --stale         without a quorum
-  kvctl snapshot restore backup.snap --name new
-
-JSON fields: schema_version, file, node, index, term, bytes, revision (the file contains at least
-this revision), possibly_behind, seconds")]
+  kvctl snapshot restore backup.snap --name new")]
 pub struct Save {
     /// File to write, or - for standard output
     #[arg(value_name = "FILE")]

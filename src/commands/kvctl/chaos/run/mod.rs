@@ -68,14 +68,7 @@ with --up to .verify/… next to the clusters. The files of the last five runs a
 
 Exit codes: 0 all expectations held; 4 an expectation or a command failed, a step never began, or
 the history is contradictory; 5 something could not be checked; 2 the scenario is invalid or does
-not fit this cluster; 130 interrupted, without a violation so far.
-
-JSON fields: those of kvctl verify, such as schema_version, seed, verdict (valid, violation,
-unknown), reason, interrupted, checks, known_bugs, history and report; scenario; steps: line, name,
-text, began_seconds, ended_seconds; skipped: line, text, why; never_began: line, why; expectations:
-line, text, held (yes, no, unknown), measured; told: seconds, what. With two algorithms:
-schema_version, runs: consensus and these fields; the exit code is that of the worse verdict. With
---list: schema_version, scenarios (names).")]
+not fit this cluster; 130 interrupted, without a violation so far.")]
 pub struct Run {
     /// Scenario to run: a file, or the name of a built-in one
     #[arg(value_name = "FILE", required = true)]

@@ -33,7 +33,7 @@ const MAX_ACCEPTED_BYTES: u64 = 1 << 20;
 ///
 /// Each run has a new cluster, which COMMAND finds through ETCDCTL_ENDPOINTS. The first round of
 /// faults loses the response to each write, ends the leases and compacts under each watch. See
-/// docs/chaos-test.md for the other faults, the verdicts and the JSON fields.
+/// `kvctl help docs chaos-test` for the other faults and the verdicts.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
