@@ -32,7 +32,6 @@ done
 # Steps that no test follows, each with the reason.
 SKIPPED = {
     ("access", "If a password"): "it asks for passwords on a terminal",
-    ("corruption", "Accept a loss"): "it needs a log that has lost its end",
     ("etcd-members", ""): "it needs etcd, and tests/live/etcd_members covers it",
     ("hosts-disagree", "Read a log"): "it runs on a copy, without a cluster",
     ("violation", "2. Confirm"): "it needs no cluster",
@@ -129,8 +128,7 @@ class Runbooks(HostsTest):
         for page in sorted(pages):
             with self.subTest(page):
                 if page == "fault-left-in-force":
-                    # The page heals the fault with the id 3.
-                    self.bash("for _ in 1 2 3; do kvctl chaos delay 1ms --ssh h1,h2,h3; done")
+                    self.bash("kvctl chaos delay 1ms --ssh h1,h2,h3")
                 self.follow(page)
                 self.assert_serves()
         limit = self.machines["h3"].shell("systemctl show -P LimitNOFILE kvraft")

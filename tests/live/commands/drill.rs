@@ -42,9 +42,9 @@ fn printed_repair(home: &Home, exercise: &str) -> String {
         )
     };
     let bring_back = |state| {
-        let choices = first_block("member-down", "3. Bring the node back");
+        let choices = first_block("member-down", "2. Bring the node back");
         let line = choices.lines().find(|line| line.ends_with(state)).unwrap();
-        for_each(state, &format!("{line}\n")) + &first_block("member-down", "5. Confirm")
+        for_each(state, &format!("{line}\n")) + &first_block("member-down", "4. Confirm")
     };
     match exercise {
         "dead-follower" | "dead-leader" | "rotten-log" => bring_back("stopped"),
@@ -53,10 +53,8 @@ fn printed_repair(home: &Home, exercise: &str) -> String {
             wait_until("a majority runs", || nodes(home, "stopped").len() == 2);
             for_each("stopped", &first_block("quorum-loss", "1. Bring the nodes back"))
         }
-        "cut-off-leader" | "deaf-leader" => first_block("no-leader", "2. Check for injected"),
-        "slow-network" | "lossy-network" => first_block("slow-commit", "1. Check for injected"),
-        "full-disk" => first_block("disk-full", "1. Check for injected"),
-        "slow-disks" => first_block("slow-fsync", "1. Check for injected"),
+        "cut-off-leader" | "deaf-leader" | "slow-network" | "lossy-network" | "full-disk"
+        | "slow-disks" => first_block("fault-left-in-force", "2. Heal it"),
         _ => panic!("no runbook repairs {exercise}"),
     }
 }

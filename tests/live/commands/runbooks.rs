@@ -180,8 +180,6 @@ fn every_command_on_a_host_has_a_form_for_kubernetes() {
     assert!(programs.is_empty(), "standalone.md does not translate {programs:?}");
 }
 
-const BYZANTINE_MARK: &str = "**Byzantine.**";
-
 /// Commands that a Byzantine cluster refuses, each with arguments that Raft would accept.
 const REFUSED_IF_BYZANTINE: [(&str, &str); 8] = [
     ("leader transfer", "2"),
@@ -194,23 +192,9 @@ const REFUSED_IF_BYZANTINE: [(&str, &str); 8] = [
     ("cluster recover", "--from 1 --yes"),
 ];
 
-/// Returns the steps of a page that tell a local cluster to run such a command, and no alternative.
-fn steps_without_a_byzantine_form(text: &str) -> Vec<&str> {
-    if text.contains(&format!("{BYZANTINE_MARK} This page does not apply")) {
-        return Vec::new();
-    }
-    let lacks_form = |step: &&str| {
-        let local = step.split(MARK).next().unwrap();
-        let mut commands = local.lines().filter(|line| line.starts_with("    "));
-        let is_refused =
-            |line: &str| REFUSED_IF_BYZANTINE.iter().any(|(name, _)| line.contains(name));
-        commands.any(is_refused) && !step.contains(BYZANTINE_MARK)
-    };
-    text.split("\n## ").filter(lacks_form).collect()
-}
-
 #[test]
-fn every_step_says_what_a_byzantine_cluster_does_instead() {
+fn a_runbook_says_what_a_byzantine_cluster_does_instead() {
+    let page = fs::read_to_string(format!("{DIRECTORY}/byzantine-cluster.md")).unwrap();
     let cluster = TestCluster::start(Kind::Byzantine, 4);
     let operator = cluster.in_directory(cluster.path());
     for (name, arguments) in REFUSED_IF_BYZANTINE {
@@ -219,12 +203,16 @@ fn every_step_says_what_a_byzantine_cluster_does_instead() {
         }
         let ended = operator.run_with(format!("{name} {arguments}").trim(), b"password\n");
         assert!(ended.code != 0 && ended.err.contains("Byzantine"), "{name}: {}", ended.err);
+        assert!(page.contains(&format!("`{name}`")), "the runbook omits {name}");
     }
-    assert_eq!(steps_without_a_byzantine_form("## 1.\n\n    kvctl member add").len(), 1);
+}
+
+#[test]
+fn every_runbook_begins_with_a_command() {
     for entry in fs::read_dir(DIRECTORY).unwrap() {
         let path = entry.unwrap().path();
         let text = fs::read_to_string(&path).unwrap();
-        let steps = steps_without_a_byzantine_form(&text);
-        assert!(steps.is_empty() || path.ends_with("standalone.md"), "{path:?}: {steps:#?}");
+        let first = text.lines().find(|line| !line.is_empty() && !line.starts_with('#'));
+        assert!(first.unwrap().starts_with("    "), "{path:?}");
     }
 }

@@ -82,7 +82,7 @@ fn long_help_goes_to_the_pager_with_its_prose_wrapped() {
     let pager = "PAGER='cat >$KVRAFT_HOME/paged'";
     let words = |text: &str| Vec::from_iter(text.split_whitespace().map(str::to_owned));
     let is_wide_prose = |line: &str| !line.starts_with(' ') && line.chars().count() > 80;
-    for command in ["help runbook no-leader", "du --help"] {
+    for command in ["help runbook two-leaders", "du --help"] {
         last_screen(&Terminal::run(&home, command, &format!("NO_COLOR=1 {pager}")));
         let paged = std::fs::read_to_string(home.path().join("paged")).unwrap();
         let piped = home.ok(command);

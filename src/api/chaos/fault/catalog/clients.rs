@@ -49,10 +49,7 @@ pub static COMMAND: LazyLock<FaultCommand> = LazyLock::new(|| FaultCommand {
   eval \"$(kvctl env --client worker-a)\"       then start the program
   kvctl chaos client cut worker-a --for 10s
   kvctl chaos client lose-response worker-a --key jobs/7
-  kvctl chaos wait 2                          until fault 2 has fired
-
-JSON fields: schema_version, id, client_faults (as in `kvctl chaos status`); for a partition with
-clients also fault, warning, unheard",
+  kvctl chaos wait 2                          until fault 2 has fired",
     arguments: &[],
     body: Group(subcommands().leak()),
 });

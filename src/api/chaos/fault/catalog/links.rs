@@ -36,11 +36,7 @@ pub(super) static PARTITION: FaultDescription = FaultDescription {
   kvctl chaos partition leader --for 30s      the leader against the rest
   kvctl chaos partition '1,2,app|3,4,5'       the named client `app` reaches only 1 and 2
   kvctl chaos partition minority --flap 2s/1s
-  kvctl chaos partition 1 2 3,4,5 -o json | jq .fault.id
-
-JSON fields: schema_version, fault (id, wish, links, policy, nodes, flap, since_millis,
-until_millis, by, at_begin), warning, unheard (running nodes that did not answer: they get the
-fault when they do)",
+  kvctl chaos partition 1 2 3,4,5 -o json | jq .fault.id",
         arguments: &[Argument("GROUPS...", "Groups of nodes, separated by `|`, `/` or a space")],
         body: Clients(&super::clients::partition),
     },
