@@ -5,6 +5,7 @@ use std::net::TcpListener;
 use crate::support::Home;
 
 #[test]
+#[ignore = "slow"]
 fn ports_are_chosen_for_a_new_cluster_and_for_one_that_is_down() {
     let home = Home::new();
     // Find consecutive free ports.

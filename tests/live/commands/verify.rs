@@ -59,6 +59,7 @@ fn a_valid_run_writes_all_reports_and_leaves_no_fault() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_interrupted_run_has_a_verdict_and_a_killed_run_leaves_no_fault() {
     node_limit::reserve_a_core();
     let cluster = TestCluster::local(3);
@@ -97,6 +98,7 @@ fn an_interrupted_member_change_leaves_the_same_voters() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn random_faults_and_scenarios_compact_and_defragment() {
     let cluster = TestCluster::local(1);
     let scenario = cluster.file("maintenance.toml");

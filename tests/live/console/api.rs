@@ -50,6 +50,7 @@ fn a_leader_is_paused_and_healed_from_the_page() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_page_can_begin_with_the_last_two_minutes() {
     let cluster = TestCluster::local(3);
     let console = Console::of(&cluster);

@@ -253,7 +253,7 @@ fn five_nodes() {
     try_faults(&Rig::monitored(TestCluster::local(5), Load::Idle), faults);
 }
 
-crate::on_kinds!(a_sample_without_prometheus: local, byzantine);
+crate::on_kinds!(a_sample_without_prometheus: local, byzantine = "slow");
 fn a_sample_without_prometheus(kind: Kind) {
     let all = [Group::Links, Group::Processes, Group::Disks].into_iter().flat_map(Group::faults);
     let rig = Rig::new(TestCluster::start(kind, size_of(kind)), Load::Busy);

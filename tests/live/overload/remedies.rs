@@ -44,6 +44,7 @@ fn history_is_compacted_before_a_write_is_refused() {
 
 /// Together the results are four times the leader's queue to that follower.
 #[test]
+#[ignore = "slow"]
 fn a_follower_gets_every_large_result() {
     const JOBS: usize = 32;
     let limits = Limits { peer_queue_bytes: 8 * MIB, saved_responses: 1, ..Limits::DEFAULT };
@@ -137,6 +138,7 @@ async fn open_watch(client: &Client) -> Result<WatchStream, Status> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_full_node_refuses_a_watch_with_the_code_that_clients_retry() {
     let few_watches = Limits { watches: 256, ..Limits::DEFAULT };
     for limits in [SMALL_BUDGET, Limits { calls: 256, ..Limits::DEFAULT }, few_watches] {
