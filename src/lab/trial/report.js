@@ -582,7 +582,7 @@ function curvesTip(seconds) {
   `${of("failed")} failed and ${of("unknown")} unknown per second`];
 }
 
-/** Names a lane as the steps of a violation do. A client is a new process after each reconnection. */
+/** Names a lane as the steps of a violation do. A client that reconnects is a new process. */
 function laneName(lane, steps) {
   if (lane === data.lanes) return "requests";
   const first = lanes[lane].find(([, , , , , end]) => end / 1e6 >= view[0]) ?? lanes[lane].at(-1);

@@ -110,7 +110,7 @@ export class Links {
 
   looksAt(key) {
     if (!this.seen) return false;
-    // On a phone, the focus stays on a node after its menu, and all its labels would cover the ring.
+    // On a phone, the focus stays on a node after its menu, and its labels would cover the ring.
     return this.seen.link === key || (!this.narrow && this.ends.get(key).includes(this.seen.node));
   }
 

@@ -106,7 +106,7 @@ function runAndMarkMistake() {
  */
 function readText(file) {
   return new Promise((resolve, reject) => {
-    if (!file || file.size > MAX_FILE_BYTES) throw new Error("This file is too large for a script.");
+    if (!file || file.size > MAX_FILE_BYTES) throw new Error("The file is too large for a script.");
     const reader = new FileReader();
     reader.addEventListener("load", () => resolve(`${reader.result}`));
     reader.addEventListener("error", () => reject(reader.error));
