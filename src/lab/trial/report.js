@@ -87,8 +87,8 @@ function story(it) {
     element("p", { class: "why" }, ...withCode(it.why)),
     ...circumstances(it).map((text) => element("p", { class: "cause" }, ...withCode(text))),
     it.known_bug ? element("p", { class: "note" }, `This matches the ${it.known_bug.note}.`) : null,
-    element("p", { class: "note" }, "The lines are those of ",
-      element("code", null, data.history.path), "."),
+    element("p", { class: "note" }, "The line numbers refer to the history, ",
+      element("code", null, data.history.path.split("/").at(-1)), "."),
     it.marks.length > 0
       ? element("button", { onclick: () => show(it) }, "show it in the timeline")
       : null);

@@ -82,9 +82,9 @@ fn report() {
     let options = "--duration 10s --clients 5 --workloads register --reads stale --seed 1";
     let verified = cluster.run(&format!("verify {options} --report {report}"));
     assert_eq!(verified.code, 4, "{}{}", verified.out, verified.err);
-    let mut page = Browser::open(&format!("file://{report}"), (1200, 1020));
+    let mut page = Browser::open(&format!("file://{report}"), (1200, 1120));
     page.until("document.querySelector('#plot')");
-    resize(&mut page, (1200, 1020));
+    resize(&mut page, (1200, 1120));
     screenshot(&mut page, "report", "light");
 }
 
