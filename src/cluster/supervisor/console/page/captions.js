@@ -57,8 +57,13 @@ export const EVENTS = {
     "The leader transferred leadership: it told another node to start an election at once."],
 };
 
+// A learner has no part in a quorum.
+function quorumText({ nodes }) {
+  const voters = nodes.filter(({ role, standing }) => role !== "learner" && standing !== "joining");
+  return `${quorumOf(voters.length)} of ${voters.length} nodes`;
+}
+
 // The chapter and the rule that explain each kind of problem in the diagnosis.
-const quorumText = ({ nodes }) => `${quorumOf(nodes.length)} of ${nodes.length} nodes`;
 const absent = ["Safety", (view) => `A write needs ${quorumText(view)}, and waits for no others.`];
 const slow = ["Durability", (view) =>
   `A write waits until ${quorumText(view)} have it on disk, so slow disks or links delay it.`];
@@ -80,9 +85,8 @@ const RULES = {
 const ELECTION_CAPTIONS = [
   ["Election", ({ leader, nodes }) => {
     if (leader !== null) return null;
-    const majority = quorumOf(nodes.length);
-    return `Without a leader, no write is acknowledged: ${majority} of ${nodes.length} nodes ` +
-      "must reach each other to elect one.";
+    return `Without a leader, no write is acknowledged: ${quorumText({ nodes })} must reach each ` +
+      "other to elect one.";
   }],
   ["Election", ({ nodes }) => {
     const former = nodes.find((node) => node.role === "leader" && !node.leads);
