@@ -25,23 +25,16 @@ fn rewrite<M: Message + Default>(frame: Bytes, change: impl FnOnce(&mut M)) -> B
 }
 
 fn alter_request(property: Property, method: &str, frame: Bytes) -> Bytes {
-    match (property, method) {
-        (Property::Locks, "Txn") => rewrite(frame, |it: &mut pb::TxnRequest| {
-            // Releases keep their condition. Otherwise two of them could get the same revision,
-            // which is reported first.
-            if it.success.iter().any(|op| matches!(op.request, Some(RequestPut(_)))) {
-                it.compare.clear();
-            }
-        }),
-        (Property::Transactions, "Txn") => rewrite(frame, |it: &mut pb::TxnRequest| {
-            // Dropping the put would also violate the order of revisions, which is reported first.
-            if let Some(RequestPut(put)) = it.success.last_mut().and_then(|op| op.request.as_mut())
-            {
-                put.value = "forged".into();
-            }
-        }),
-        _ => frame,
+    if method != "Txn" || !matches!(property, Property::Locks | Property::Transactions) {
+        return frame;
     }
+    rewrite(frame, |request: &mut pb::TxnRequest| {
+        // Releases keep their condition. Otherwise two of them could get the same revision, which
+        // is reported first.
+        if request.success.iter().any(|op| matches!(op.request, Some(RequestPut(_)))) {
+            request.compare.clear();
+        }
+    })
 }
 
 fn alter_response(property: Property, method: &str, frame: Bytes) -> Bytes {
