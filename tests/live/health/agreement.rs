@@ -87,6 +87,8 @@ impl Rig {
             wait_until("the time stands still", || began.elapsed() > LIMIT);
             self.sample_status(case, flaps)
         });
+        // A full leader fails the first writes, and only then hands over.
+        let began = if allowance == Some(Allowance::NeedsAWrite) { Instant::now() } else { began };
         // False alarms take time to appear too. A sample only looks for agreement.
         let until = if self.prometheus.is_some() { began + LIMIT } else { began };
         let witness = Witness::start(&self.endpoints);
@@ -102,7 +104,7 @@ impl Rig {
         if flaps {
             notes += "; flaps";
         } else {
-            self.compare_at_endpoints(case, served);
+            self.compare_at_endpoints(case, &witness);
         }
         let pages = self
             .prometheus
@@ -153,13 +155,14 @@ impl Rig {
     }
 
     /// Checks the status that kvctl forms without the supervisor, if it can reach a node.
-    fn compare_at_endpoints(&self, case: &str, served: Served) {
+    fn compare_at_endpoints(&self, case: &str, witness: &Witness) {
         if self.cluster.kind == Kind::Byzantine {
             return;
         }
         let options = endpoints_option(&self.cluster);
         wait_for(|| {
             let asked = self.cluster.run(&format!("cluster status -o json {options}"));
+            let served = witness.truth().unwrap().served;
             match serde_json::from_str::<Value>(&asked.out) {
                 Ok(status) if agrees(&status, served) => Ok(()),
                 Err(_) if served == Served::None => Ok(()),
