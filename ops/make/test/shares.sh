@@ -14,7 +14,7 @@ share_targets=(
 
 # The hash of a Rust test's name selects one of these digits, so a new test moves no other. A share
 # with slow targets has fewer digits, or none.
-share_of_hash=1111222264355555
+share_of_hash=1111222434345555
 
 # current_share: SHARE, or a number that follows from the committed files. It is the same in a
 # shallow clone, and after commits have been squashed.
